@@ -45,15 +45,16 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 			return
 		}
 
-		// Shortcut: directorySource, which is set below, is the value from which the cached directory was copied. If that is
-		// this very d, as at every tick of an idle node, skip the copying.
+		// Shortcut: the cached directory is a modified copy, and directorySource points to its original. If that is this very d,
+		// as at every tick of an idle node, there is nothing to copy.
 		if n.directorySource.Load() == d && old.Epoch == d.Epoch {
 			n.dropOldGenerations(old)
 			n.registers.Learn(old) // repeated, because the registers may have failed to save their configuration last time
 			return
 		}
 
-		// The shortcut above skips most components, so d qualifies for it only if all of them exist and are notified now.
+		// d may become directorySource only if all components exist and so are notified below. Otherwise the shortcut would keep
+		// d from a component that is created later.
 		allComponentsExist := n.open.Load()
 		next := n.withOverrides(d, old)
 		n.dropOldGenerations(next) // before any other node can learn that this one has the directory

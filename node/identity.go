@@ -28,7 +28,7 @@ type identity struct {
 	Boot        uint64          `json:"boot"` // the number of starts from this data directory
 	Replicas    []replicaRecord `json:"replicas"`
 	// Dropped is the highest replica ID of each company that was deleted here. No replica at or below it is started again.
-	// Otherwise a stale directory could make it found its company again, or vote, without its log.
+	// Otherwise a stale directory could start the replica again without its log, and it would then found its company anew, or vote.
 	Dropped   map[message.CompanyID]uint64 `json:"dropped,omitempty"`
 	Registers bool                         `json:"registers"`         // the register files exist; if they are missing, this incarnation has lost data
 	Journal   bool                         `json:"journal,omitempty"` // the logs share a journal, which may hold entries that they lack

@@ -10,9 +10,13 @@ import (
 	"dmalloc/message"
 )
 
-// A node that has started passes three milestones. Ready waits until it has caught up wherever that is possible. Rejoin waits
-// until the cluster can rely on it again. unready says at any time why /readyz fails. A node's "copies" are the data that it has
-// to fetch after its start, such as replicas, registers and snapshots.
+// A node that has started can be ready in three senses:
+//
+//	Ready    waits until it has caught up wherever that is possible; it does not wait for companies without a majority
+//	Rejoin   waits until the cluster can rely on it again, so that another node may be stopped
+//	unready  says at any time why /readyz fails
+//
+// A node's "copies" are the data that it has to fetch after its start, such as replicas, registers and snapshots.
 
 // leaderlessTimeout is how long a starting node waits for a company without a leader. The company's majority may be down, and this
 // node may be the first of several to restart.
@@ -20,7 +24,7 @@ const leaderlessTimeout = 3 * time.Second
 
 // Ready waits until this node has caught up in each of its companies that has a majority.
 func (n *Node) Ready(ctx context.Context) error {
-	ctx = wait.WithAllowance(ctx, n.latency.Allowance)
+	ctx = wait.WithAllowance(ctx, n.latency.Allowance) // wait.Within then extends its timeouts for a slow network or disk
 
 	// Wait until a new node is in the directory, and until a node that lost its disk votes again.
 	for (n.addedLater() && !n.startRecorded()) || n.joining() {
@@ -29,7 +33,7 @@ func (n *Node) Ready(ctx context.Context) error {
 		}
 	}
 
-	founding := n.founding.Load()
+	founding := n.founding.Load() // this is the first start of a new cluster
 	patience := leaderlessTimeout
 	if founding { // all owners are starting, so the first election succeeds, however long the election timeout is
 		patience = max(patience, 5*n.cfg.Settings.ElectionTimeout())
@@ -63,11 +67,12 @@ func (n *Node) awaitCaughtUp(ctx context.Context, r *owner.Replica, patience tim
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if err == nil || n.owners.Replica(r.ID) != r { // the replica may have been replaced while the node was down
+		if err == nil || n.owners.Replica(r.ID) != r { // a replica that was replaced while the node was down is deleted instead
 			return nil
 		}
 
-		_, busy := n.owners.Progress() // a replica that is still loading can know no leader
+		// Give up if the company has no leader. A replica that is still loading (busy) cannot know of one yet.
+		_, busy := n.owners.Progress()
 		if _, _, known := r.Leader(); !known && !busy {
 			return nil
 		}
@@ -94,7 +99,7 @@ func (n *Node) Rejoin(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	n.starting.Store(false)
+	n.starting.Store(false) // from now on, only missing copies make unready say that the node is catching up
 	n.awaitCopies(ctx)
 	return ctx.Err()
 }

@@ -92,7 +92,7 @@ func (n *Node) openServices() (err error) {
 	})
 
 	master := leadership.NewMaster(host{n})
-	noLauncher := n.cfg.Discovery != nil
+	noLauncher := n.cfg.Discovery != nil // only a node without a launcher has to discover its peers
 	balancer := leadership.NewBalancer(host{n}, noLauncher)
 	n.transfers = leadership.NewTransfers(host{n}, master, leadership.Config{
 		Started:         n.started,

@@ -11,15 +11,21 @@ import (
 )
 
 // This file parses the forms of commands, and matches arguments against them. A form is a usage without the command's name, such as
-// "SIZE as LABEL [--acks majority|all]". Verb describes the syntax.
+// "SIZE as LABEL [--acks majority|all]". That one has four tokens:
+//
+//	SIZE, LABEL            placeholders, in capitals, which stand for the user's values
+//	as                     a literal word, in lower case
+//	[--acks majority|all]  an option with its value; the brackets make it optional
+//
+// Verb describes the whole syntax. The end of the file finds a command by its name.
 
 // token is one part of a form.
 type token struct {
 	source   string // as the form has it: [--for DURATION]
-	text     string // ADDRESS, on|off, net, --yes
+	text     string // without brackets, dots or value: ADDRESS, on|off, net, --for
 	value    string // what an option takes, such as DURATION; "" if it takes nothing
 	optional bool   // it is in [brackets]
-	many     bool   // one or more of them, as NODE...; only options can follow
+	many     bool   // it ends in three dots, as NODE..., and takes one or more arguments; only options can follow
 }
 
 // The forms are a fixed set, and each line of a script consults many of them, so they are parsed once.
@@ -85,7 +91,8 @@ func (t token) rejects(w Word) bool {
 	return len(words) == 1 && w.Text != words[0]
 }
 
-// optionSet returns the options that a token stands for in commands that have too many to list in a form.
+// optionSet returns the options that a placeholder stands for, in commands that have too many to list in a form. It returns nil
+// for any other token.
 func (t token) optionSet() []token {
 	return optionSets[t.text]
 }
@@ -145,7 +152,8 @@ func (f form) at(i int) (token, bool) {
 	return token{}, false
 }
 
-// takes counts how many of the leading arguments fit the form.
+// takes counts how many of the leading arguments fit the form. It stops at a tail. If all of the form's tokens are filled, the
+// result is their number, even if more arguments follow.
 func (f form) takes(args []Word) int {
 	for i, t := range f.words {
 		switch {
@@ -255,7 +263,7 @@ func (v *Verb) usages(forms []string) []string {
 	return out
 }
 
-// describeValues explains the tokens of forms, each once.
+// describeValues explains the tokens of forms, each once. The map values (verbs.go) has the descriptions.
 func describeValues(forms []string) []string {
 	return format.Map(valueNames(forms), func(name string) string { return name + ": " + values[name] })
 }

@@ -23,22 +23,30 @@ type Word struct {
 	Raw    string // the word as typed, with its quotes; set only where JSON may appear
 }
 
-// Command is a parsed command. Its arguments have not necessarily been checked against its forms.
+// Command is a parsed command. Its arguments have not necessarily been checked against its forms. For example:
+//
+//	m 100 --acks all; t
+//	name is "m", Args has 100, options has --acks, rawArgs has both as text, and next is " t"
 type Command struct {
-	name    string   // the first word as it was typed, which may be an abbreviation or an alias
-	Verb    *Verb    // nil: an empty line, a comment, or an unknown command
-	forms   []form   // of the verb
+	name  string // the first word as it was typed, which may be an abbreviation or an alias
+	Verb  *Verb  // the command that name stands for; nil for an empty line, a comment, or an unknown command
+	forms []form // the forms of Verb, parsed
+
+	// The arguments, parsed.
 	Args    []Word   // the positional arguments
 	options []option // in the order typed
 	files   []string // the arguments and option values that are a FILE, except for scripts to replay; set by check
-	rawArgs string   // the arguments and options, verbatim; the rest of the line if the command is unknown
-	after   string   // the whole line after the name, including any later commands
-	Tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY, TEXT or LINE
-	HasTail bool     // whether the form ends in such a tail, empty or not
-	next    string   // what follows the ';' that ended the command
-	more    bool     // a ';' ended the command, so next must be parsed too
-	traced  bool     // the line asks for a trace of the command
-	Comment string   // the comment that ended the command
+
+	// Parts of the line, verbatim.
+	rawArgs string // this command's arguments and options; the same as after if the command is unknown
+	after   string // everything after the name, including any later commands
+	Tail    string // the rest of the line, for forms that end in DATA, QUERY, TEXT or LINE
+	HasTail bool   // whether the form ends in such a tail, empty or not
+	next    string // what follows the ';' that ended the command
+	more    bool   // a ';' ended the command, so next must be parsed too
+
+	traced  bool   // the line has the prefix `trace`
+	Comment string // the comment that ended the command
 }
 
 // checkLine refuses bytes that cannot be part of a command.
@@ -81,7 +89,7 @@ func parse(line string) (Command, error) {
 // leaves the traced command in c.after for parseNext.
 func parseOne(line string) (c Command, err error) {
 	rest := strings.TrimLeft(line, Spaces)
-	rest = rest[len(pastedPrompt.FindString(rest)):]
+	rest = rest[len(pastedPrompt.FindString(rest)):] // skip a prompt that was pasted with the command
 	if c.ends(rest) {
 		return c, nil
 	}
@@ -90,7 +98,7 @@ func parseOne(line string) (c Command, err error) {
 	if err != nil {
 		return c, err
 	}
-	if err := checkSeparator(line, rest); err != nil {
+	if err := checkSeparator(line, rest); err != nil { // refuses words that only invisible characters separate
 		return c, err
 	}
 
@@ -98,7 +106,7 @@ func parseOne(line string) (c Command, err error) {
 	c.after = rest
 	c.Verb, err = find(first.Text)
 	if err != nil {
-		// The arguments of an unknown command may be text that contains a ';'. Its end is therefore certain only if it has none.
+		// The arguments of an unknown command may be text that contains a ';'. So its end is certain only if it has no arguments.
 		c.rawArgs = rest
 		if strings.HasPrefix(rest, ";") {
 			c.ends(rest) // records the commands that follow
@@ -111,7 +119,7 @@ func parseOne(line string) (c Command, err error) {
 		return c, nil
 	}
 
-	err = c.read(rest)
+	err = c.read(rest) // splits the arguments, options and tail (arguments.go)
 	if err == nil {
 		c.pluralForList()
 	}

@@ -41,8 +41,9 @@ func (s *standalone) enter(ctx context.Context) error {
 	if tokensOnly && len(s.guard.Keys()) == 0 {
 		return message.Errorf(message.InvalidArgument, "every token in --token-file has a role or scopes that limit it, so the nodes cannot authenticate each other; add a token on a line of its own, or use --certs")
 	}
-	// The node has no ID yet, so it introduces itself with any certificate that it has. own holds that certificate and the token,
-	// and id is the certificate's node. A founder's ID is its position in the list, so that is the certificate to prefer.
+	// The node has no ID yet, so it introduces itself with any certificate that it has. It prefers the certificate for its position
+	// in the list, because that will be its ID if it becomes a founder. own holds the chosen certificate and the token, and id is
+	// the node that the certificate names.
 	position := slices.Index(s.Peers, address)
 	own, id, err := s.provisional(message.NodeID(position))
 	if err != nil {
@@ -120,9 +121,11 @@ func (s *standalone) keys() []auth.Key {
 // errNoMajority has a constant text, so that the log can suppress its repetitions.
 var errNoMajority = errors.New("the cluster's directory (company 0) has no majority; start the other nodes, or rescue the remaining data with `dmalloc snap salvage` if most disks are lost")
 
-// rejoin makes one attempt to enter an existing cluster through the member that gave the answer via. If another member last had
-// this node's address, that member has lost its disk, and this node becomes its next incarnation. Otherwise it joins under a new
-// ID.
+// rejoin makes one attempt to enter an existing cluster, through the member whose answer to the survey is via:
+//
+//   - A member of the cluster last had this node's address. Then this node is that member after the loss of its disk. It keeps the
+//     ID, and becomes the next incarnation.
+//   - Otherwise this node is new, and joins under a new ID.
 func (s *standalone) rejoin(
 	ctx context.Context,
 	self founding.Report,

@@ -179,10 +179,12 @@ func ownHost(ctx context.Context, hosts []string, isLocal func(netip.Addr) bool)
 	return ""
 }
 
-// bindAddress returns the address to listen on: listen if it is set, and otherwise advertise. If the host in that address is
-// unsuitable, the node listens on all interfaces instead. A name from --listen is unsuitable if it resolves to loopback, as a
-// Debian host's own name does, or if it does not resolve yet, as with a new pod's name. An advertised host is suitable only if
-// it is loopback or an IP address of this machine.
+// bindAddress returns the address to listen on: listen if it is set, and otherwise advertise. In these cases it keeps only the
+// port, so that the node listens on all interfaces:
+//
+//   - The host of listen is a name that resolves to loopback, as a Debian host's own name does, or that does not resolve yet, as
+//     with a new pod's name.
+//   - listen is empty, and the advertised host is neither loopback nor an IP address of this machine.
 func bindAddress(ctx context.Context, listen, advertise string) string {
 	explicit := listen != ""
 	address := cmp.Or(listen, advertise)
@@ -238,7 +240,7 @@ func (s *standalone) ownEntry(ctx context.Context, listen, advertise string) (st
 			return mine[0], nil
 		case len(mine) > 1:
 			return "", message.Errorf(message.InvalidArgument, "several entries of --peers are on this machine (%s); choose this node's with --listen", strings.Join(mine, ", "))
-		case member && listen != "" && dialable(listen):
+		case member && listen != "" && dialable(listen): // no entry is this machine's, which a member can do without
 			return listen, nil
 		case len(unresolved) == 0:
 			return "", message.Errorf(message.InvalidArgument, "no entry of --peers %s is an address of this node; add it to the list, or name its entry with --advertise", list)

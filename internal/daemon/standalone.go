@@ -70,7 +70,7 @@ type standalone struct {
 	guard *auth.Guard        // checks callers' tokens; nil if none are required
 	found *message.Directory // fetched from a member during this start; nil if none was queried
 
-	usesHostname bool // Host defaults to this machine's hostname, as it does with --join
+	usesHostname bool // Host was not set, and openPorts has chosen this machine's hostname for it, as it does with --join
 
 	mu sync.Mutex // guards me once the node runs
 	me membership // which node of which cluster this is, as stored in join.json
@@ -120,8 +120,8 @@ func (s *standalone) run(ctx context.Context) (err error) {
 	}
 	defer s.ports.close()
 
-	// Determine the node's identity. A member that was started with --peers already has it, and may only lack the cluster's
-	// tokens.
+	// Determine the node's identity. A member that was started with --peers already has it, and may only lack the tokens that its
+	// cluster requires (me.Guarded).
 	switch {
 	case len(s.Join) > 0:
 		err = s.join(ctx)
@@ -197,8 +197,8 @@ func (s *standalone) update(change func(*membership)) error {
 }
 
 // provisional returns the client options, a token and a certificate, with which the node introduces itself before it knows its
-// ID. Any node's certificate will do for that. It uses that of the node preferred if this host has it, and otherwise the first
-// one available. id is the node whose certificate it chose.
+// ID. Any node's certificate will do for that. It uses the certificate of the preferred node if this host has it, and otherwise
+// the first one available. id is the node whose certificate it chose.
 func (s *standalone) provisional(preferred message.NodeID) (o client.Options, id message.NodeID, err error) {
 	if s.Node.Certs != "" {
 		available := certs.NodesIn(s.Node.Certs)
@@ -228,7 +228,7 @@ func (s *standalone) serve(ctx context.Context) error {
 	s.Node.Settings = me.Settings
 	s.Node.Hosts = me.Hosts
 	s.Node.Memory = s.Settings.Memory
-	addedLater := int(me.ID) >= me.Settings.Nodes
+	addedLater := int(me.ID) >= me.Settings.Nodes // the founders have the IDs below Settings.Nodes
 	s.Node.Join = me.Incarnation > 0 || addedLater
 
 	c := s.nodeConfig(s.Node, s.ports, own, s.guard)
@@ -236,7 +236,7 @@ func (s *standalone) serve(ctx context.Context) error {
 	c.JoinDirectory = s.found
 	c.Founders = me.Founders
 	c.Drills = s.Drills
-	c.CheckLastStart = s.beforeAnnouncing
+	c.CheckLastStart = s.beforeAnnouncing // refuses outdated files, and saves the boot number (DAEMON5)
 	c.Discovery = &discovery.Peers{
 		Seeds: s.seeds(),
 		Known: me.Nodes,
@@ -393,8 +393,8 @@ type rewordedError struct {
 func (a rewordedError) Error() string { return a.text }
 func (a rewordedError) Unwrap() error { return a.error }
 
-// withoutLauncher replaces the advice for damaged files and failed disks, which names a command of the launcher. Some of these texts come from
-// the replicated directory, which does not know how a node was started.
+// withoutLauncher replaces the advice for damaged files and failed disks, which names a command of the launcher. Some of these
+// texts come from the replicated directory, which does not know how a node was started.
 func withoutLauncher(err error) error {
 	if err == nil {
 		return nil

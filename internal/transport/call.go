@@ -155,7 +155,10 @@ func contextError(ctx context.Context, to message.NodeID, text string) *LinkErro
 // it, the writer goroutine batches them.
 const maxInFlightForFlush = 2
 
-// sendRequest registers w and queues the request f. If m is not nil, its encoding is the payload.
+// sendRequest registers w in t.pending, queues the request f, and returns its ID. If m is not nil, its encoding is the payload.
+//
+// Each request must get exactly one outcome (TRANSPORT5), and whoever removes it from t.pending reports that outcome. So if
+// sendRequest returns an error, the caller reports it. Otherwise the reply or the failure of the connection does.
 func (t *Transport) sendRequest(f *frame, m *message.Message, w pendingRequest) (uint64, *LinkError) {
 	l, e := t.nextLink(f.dst)
 	if e != nil {
@@ -171,8 +174,8 @@ func (t *Transport) sendRequest(f *frame, m *message.Message, w pendingRequest) 
 	// Register the request before queuing it, because the reply may arrive before this function returns.
 	w.to = f.dst
 	w.queue = q
-	// started is the time by which the pending table expires proxied requests. Local ones never expire, so skip reading the
-	// clock, the costliest step here, unless this request or another pending one is proxied.
+	// Only proxied requests expire, by the time in started. Reading the clock is the costliest step here, so skip it unless this
+	// request or another pending one is proxied.
 	if !w.local || t.pending.numProxied.Load() > 0 {
 		w.started = t.now()
 	}

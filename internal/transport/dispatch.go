@@ -16,8 +16,9 @@ import (
 
 // dispatch handles an incoming frame. An error means that the peer violated the protocol, and closes the connection.
 func (c *conn) dispatch(f *frame) error {
-	// A node may send a client a request, to find out how old it is (release.go, layouts.go). These two calls return true if f is
-	// the answer. They come first, because validate accepts only requests from a client. noteRelease also sends its probe.
+	// A node may send a client a probe, to find out how old the client's program is (release.go, layouts.go). These two calls
+	// return true if f is the client's reply to such a probe. They come first, because validate accepts only requests from a client.
+	// noteRelease also sends its probe, when the client first needs it.
 	if c.node == message.NoNode && c.noteRelease(f) {
 		return nil
 	}
@@ -29,7 +30,7 @@ func (c *conn) dispatch(f *frame) error {
 	}
 
 	t := c.t
-	if l := t.link(f.src); l != nil && l != c.link { // a relayed frame shows that its source is running, too
+	if l := t.link(f.src); l != nil && l != c.link { // a relayed frame shows that its source is running, like the relay itself
 		l.noteHeard()
 	}
 	if f.dst != t.cfg.Self {
@@ -60,7 +61,7 @@ func (c *conn) dispatch(f *frame) error {
 			w.alive(*f)
 		}
 	case kindReply, kindChunkAck:
-		c.gotReply = true // read then gives the callers a chance to queue their next requests before it writes
+		c.gotReply = true // tells the connection's reader to let the callers queue their next requests before it writes
 		t.link(f.src).noteReply()
 		if w, ok := t.pending.take(f.id, f.src); ok {
 			w.reply(*f)
@@ -143,7 +144,7 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 		Address:     c.address,
 		Incarnation: c.incarnation,
 		Role:        role,
-		Since:       c.earliestRequest(),
+		Since:       c.earliestRequest(), // the earliest time at which the request can have arrived (TRANSPORT9)
 		Release:     c.release,
 		Layouts:     c.layouts,
 		Credential:  c.credential,
@@ -256,8 +257,8 @@ func (c *conn) handleChunk(f *frame) {
 func (c *conn) relay(f *frame) {
 	t := c.t
 	looped := (f.src == t.cfg.Self || f.relayedBy(t.cfg.Self)) && !plantedLoop
-	tooManyHops := len(f.relays) >= maxHops*hopSize
-	isClient := t.cfg.Self == message.NoNode // a client never relays
+	tooManyHops := len(f.relays) >= maxHops*hopSize // relays holds the encoded node IDs, of hopSize bytes each
+	isClient := t.cfg.Self == message.NoNode        // a client never relays
 	if isClient || tooManyHops || looped {
 		t.count(unroutable)
 		return
@@ -316,7 +317,8 @@ func (c *conn) proxy(f, onward *frame) *LinkError {
 	return nil
 }
 
-// failureFrame returns the frame that tells the source of a request that a relay could not forward it.
+// failureFrame returns the frame that tells the source of a request that a relay could not forward it. Its payload is one byte for
+// the code, one for e.Sent, and the text.
 func (e *LinkError) failureFrame(self, to message.NodeID, id uint64) *frame {
 	sent := byte(0)
 	if e.Sent && !plantedUnsent {

@@ -43,17 +43,22 @@ type requestRef struct {
 //
 //	put … put ── wake ──▶ take, written     the writer, which may block on the peer
 //	          └─ flush ─▶ tryWrite          what the socket does not accept at once is left to the writer
+//
+// The outgoing bytes are in this order: those being written, then unwritten, then segments. Only one goroutine writes at a time,
+// and it sets writing. Small frames are copied into shared segments. A large payload is a segment of its own, and is not copied.
 type queue struct {
 	maxBytes int
 	wake     chan struct{} // capacity 1; signals that there are frames to take, or that the queue was closed
 	inFlight atomic.Int32  // requests sent through the queue that await a reply
 
-	registering sync.RWMutex // read-locked from a request's registration until it is queued or rejected
+	// registering is read-locked by a sender from the registration of its request until that is queued or rejected.
+	// unsentRequests locks it to wait for those senders.
+	registering sync.RWMutex
 
-	batched bool // the queue is in replyBatch.queues; guarded by replyBatch.mu
+	batched bool // a replyBatch lists the queue among those to flush later; guarded by replyBatch.mu
 
-	mu        sync.Mutex // guards what follows
-	segments  []segment
+	mu        sync.Mutex               // guards what follows
+	segments  []segment                // the frames that wait to be written; put appends to it
 	unwritten []segment                // the remainder of a partial flush; written before segments
 	bytes     int                      // bytes in unwritten and segments, plus those being written
 	tryWrite  func([]byte) (int, bool) // writes without blocking, and reports whether it wrote all; nil if unsupported

@@ -19,6 +19,13 @@ import (
 //  2. The listener admits a process of its own Unix user at once, unless the hello offers keys. Otherwise it sends a challenge.
 //  3. The dialer proves that it has a key (the digest of a token), and the listener proves that it has the same key.
 //  4. The listener sends its hello.
+//
+// authenticate is the listener's side, and awaitHello the dialer's. A listener without a Guard skips steps 2 and 3. There are two
+// additions for processes of the listener's own Unix user:
+//
+//   - A client can offer keys in its hello (keysOffered), so that its token's role limits its access.
+//   - A client whose hello names no destination, as that of Identify, gets the listener's tokens after the hello (tokensFollow).
+//     That is how a joining node on the same machine learns them.
 
 // LauncherRealm is Config.Realm for the launcher's port. The launcher has the same ID as node 0, so without a realm, a proof
 // that was made for one of them would also be valid for the other.
@@ -40,8 +47,8 @@ func (challenge) Error() string { return auth.ErrNoToken.Error() }
 // listenerHello is a listener's hello, with what the handshake showed about its guard.
 type listenerHello struct {
 	hello
-	guarded bool
-	tokens  [][]byte
+	guarded bool     // the listener requires tokens
+	tokens  [][]byte // the tokens that it has shared, or nil
 }
 
 // binding returns the bytes that a proof covers besides the challenge: the realm and the dialer's hello, which names the
@@ -81,7 +88,8 @@ func (t *Transport) authenticate(nc net.Conn, h hello) (credentials, error) {
 	}
 	grant, err := t.cfg.Guard.Admit(nc, f.id, t.binding(h))
 
-	// A token can only limit the access of this Unix user. If it has no role or is not accepted, the user keeps full access.
+	// For this Unix user, a token can only reduce the access. If the token has no limiting role or is not accepted, the user keeps
+	// full access.
 	if own.sameUser {
 		fullToken := err == nil && grant.Access() == message.Admin
 		if fullToken || rejectedKeys(err) {

@@ -16,11 +16,14 @@ import (
 
 // finalCheck reads every key through every node, frees everything, and checks for leaks. The clients have stopped and all faults
 // are healed.
+//
+// It judges little itself. It records calls in the history, and copies of the allocation table in r.evidence, which history.Check
+// compares later: Before the run (from prepare), After the clients have stopped, and at the End, after the final frees.
 func (r *run) finalCheck(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout)
 	defer cancel()
 
-	// Collect the targets that remain, hot, retired and private, and their allocations.
+	// Collect the targets that remain, and their allocations. They are hot, private or retired (formerly hot).
 	targets := r.work.keys.all()
 	var blocks []message.Allocation // allocations that the clients may still hold
 	for _, w := range r.workers {
@@ -150,8 +153,9 @@ func (r *run) checkLeaks(ctx context.Context, heap Heap, held map[history.Extent
 	for _, a := range r.evidence.Before {
 		preexisting[a.Address] = true
 	}
-	acked, unansweredSizes := r.rec.Mallocs() // the address of an unanswered malloc is unknown, so it is recognized by its size
-	shared := r.evidence.Shared               // the user's program used the heap too
+	// acked has the allocations of the answered mallocs. The address of an unanswered one is unknown, so only its size is listed.
+	acked, unansweredSizes := r.rec.Mallocs()
+	shared := r.evidence.Shared // the user's program used the heap too
 
 	// freeOrphans returns how many of the run's allocations are in the table, and frees those of unanswered mallocs.
 	freeOrphans := func(table []message.Allocation) (left int) {

@@ -68,7 +68,7 @@ type mappedWorkload struct {
 	keys     *keyPool      // the words that are in use now; a word is replaced after a number of calls
 	words    atomic.Uint64 // number of words handed out
 	programs []Program
-	users    []*worker           // alternately a client and a program
+	users    []*worker           // for programs[i], users[2*i] is a client of the same node, and users[2*i+1] calls the program
 	locks    *lockdrill.Workload // nil if the cluster's format is too old
 	result   MappedResult
 }

@@ -19,21 +19,23 @@ type run struct {
 	say      func(string)      // announces a phase
 	cluster  Cluster
 	cfg      Config
-	begin    time.Time
+	begin    time.Time         // the origin of the recorder's and the player's times
 	rec      *history.Recorder // records the clients' calls
 	work     *sharedWork       // what the workers share: the hot targets and the current members
-	planned  map[string]int    // faults, by kind
-	workers  []*worker
-	closers  []func() // close the connections when the run ends
-	player   *player
-	snaps    *snapshotWorkload // nil if the cluster has no snapshots
-	load     *load             // nil if the clients lack the full API
-	mapped   *mappedWorkload   // nil without programs
-	lies     *Lies             // nil if registers are not signed
+	planned  map[string]int    // the number of faults in the script, by kind
+	workers  []*worker         // the main clients; the first also makes the run's own calls
+	closers  []func()          // close the connections when the run ends
+	player   *player           // runs the script's commands
 
-	progress      *Progress    // nil unless the HTTP clients ran
-	command       *userCommand // nil without Cluster.Command
-	commandResult *CommandResult
+	// The optional parts of a drill.
+	snaps  *snapshotWorkload // nil if the cluster has no snapshots
+	load   *load             // nil if the clients lack the full API
+	mapped *mappedWorkload   // nil without programs
+	lies   *Lies             // nil if registers are not signed
+
+	progress      *Progress      // what the probes saw; nil unless the HTTP clients ran
+	command       *userCommand   // the user's program; nil without Cluster.Command
+	commandResult *CommandResult // how that program ended; injectFaults sets it
 }
 
 // Run runs a drill and checks the result. It returns an error only if the drill could not start, and always heals the cluster. If
@@ -368,6 +370,7 @@ func (r *run) finishLoad(ctx context.Context) {
 	r.add(r.load.finish(ctx)...)
 	if r.load.probes != nil {
 		var stalled []history.Finding
+		// A company must make progress only in the periods in which the faults left it a majority (DRILL92).
 		majority := r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.Healed()))
 		r.progress, stalled = r.cfg.checkProgress(r.load.stalls, r.begin, majority)
 		r.add(stalled...)

@@ -100,7 +100,8 @@ func (s *State) outOf(c Command) []message.NodeID {
 		largest := 0
 		for i, g := range c.Groups {
 			size, largestSize := len(g), len(c.Groups[largest])
-			winsTie := c.OneWay && i > 0 // of two equal sides of a one-way cut, the sender is out
+			// A one-way cut drops what the first group sends. If both groups have the same size, that first group is out.
+			winsTie := c.OneWay && i > 0
 			if size > largestSize || (size == largestSize && winsTie) {
 				largest = i
 			}

@@ -21,9 +21,9 @@ const (
 // stream is one direction of a connection.
 type stream struct {
 	from, to *Host
-	segments []segment
+	segments []segment // the data that was written and is not yet read, oldest first
 	size     int       // the bytes in segments
-	sent     time.Time // when the last segment has left the sender
+	sent     time.Time // when the last segment leaves the sender; in the future if it waits for bandwidth
 	ended    bool      // the writer has closed; the reader gets EOF after the segments
 	refused  bool      // the reader has closed; writes fail
 	resetAt  time.Time // if not zero, the stream is silent until then, and broken afterwards
@@ -31,6 +31,7 @@ type stream struct {
 	readable, writable signal
 }
 
+// segment is a part of a stream's data, with the time from which the reader can see it.
 type segment struct {
 	data    []byte
 	arrives time.Time

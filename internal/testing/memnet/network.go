@@ -53,10 +53,10 @@ func NewWide(bandwidth int, distances []time.Duration) *Network {
 type Host struct {
 	net       *Network
 	ip        netip.Addr
-	distance  time.Duration
+	distance  time.Duration // adds to the latency of its connections; see NewWide
 	state     state
-	stalled   bool
-	inbound   int // the bandwidth that Throttle has set, or 0
+	stalled   bool // the fault Stall is active, so no data gets to it or from it
+	inbound   int  // the bandwidth that Throttle has set, or 0
 	listeners map[uint16]*listener
 	conns     map[*conn]struct{}
 	silenced  []*stream // the streams that its faults have silenced, which Boot resets

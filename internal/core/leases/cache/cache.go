@@ -8,6 +8,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file declares the cache's state. It has two views of the same pages:
+//
+//	under Cache.mu   Cache ─▶ company ─▶ heldLease ─▶ page ─▶ image    everything that is known about a page
+//	without a lock   Cache ─▶ table ────────────────────────▶ image    only the images that readers may see
+//
+// A method changes a page in the first view, and then calls reconcile, which brings the second view up to date.
+
 const (
 	// MaxLeases is the most leases that a node uses at once in one company. Granted rejects any more.
 	MaxLeases = 16384
@@ -26,24 +33,26 @@ type Cache struct {
 	tables     [message.MaxCompany + 1]table // for each company, the images that readers see, by page number
 	useClock   atomic.Uint64                 // logical clock for LRU order; each fill advances it
 	counts     [stripes]readCounter          // hits and misses, spread over several counters so that readers do not contend
-	leaseCount atomic.Int64                  // readable without mu
+	leaseCount atomic.Int64                  // the number of leases in all companies, which Any reads without mu
 
 	mu           sync.Mutex // guards everything below
 	companies    [message.MaxCompany + 1]company
-	budget       uint64  // limit of bytes
-	bytes        uint64  // size of the images and of the nodes of tables
-	pages        uint64  // number of images
-	clean        lruHeap // the pages that may be evicted
-	activeWrites int     // between Begin and End
-	evictions    uint64
-	lost         uint64 // the dirty bytes that were discarded
+	budget       uint64  // the limit for the field bytes (CACHE6)
+	bytes        uint64  // the memory of all images, and of the radix trees in tables
+	pages        uint64  // the number of pages that have an image
+	clean        lruHeap // the pages that may be evicted: those that are visible and not dirty
+	activeWrites int     // the number of write-throughs between Begin and End
+	evictions    uint64  // the number of pages evicted so far
+	lost         uint64  // the number of dirty bytes discarded so far
 }
 
 // company holds this node's leases in one company.
 type company struct {
 	leases []*heldLease // sorted by page; they do not overlap
-	floors []floor      // sorted by token
-	floor  uint64       // tokens up to this one are forbidden for all pages
+
+	// These record the tokens that must not be used again (CACHE7). forbid adds to them, and forbidden consults both.
+	floors []floor // each applies to its own range of pages; sorted by token
+	floor  uint64  // applies to all pages: this token and all lower ones are forbidden
 
 	// A fill notes version when it begins, and is discarded if changed has a higher one for its page when it ends (CACHE5).
 	version uint64              // incremented on every change to a page (LEASE17)
@@ -57,15 +66,19 @@ type floor struct{ first, last, token uint64 }
 
 // heldLease is a lease that this node holds, with its cached pages.
 type heldLease struct {
-	lease         message.Lease
-	first, last   uint64           // page numbers, inclusive
-	until         time.Duration    // when the holder must stop using it (LEASE11)
-	pages         map[uint64]*page // by page number
-	dirty         map[uint64]*page // pages with bytes that are dirty or being flushed
-	closing       bool             // used only for flushing
-	gone          bool             // dropped; not used at all
-	maybeReplaced bool             // a LEASE with an unknown outcome may have replaced it
-	moved         map[uint64]bool  // pages inherited by the lease that replaced it
+	lease       message.Lease    // as the leader granted it
+	first, last uint64           // the pages that it covers, inclusive
+	until       time.Duration    // when the holder must stop using it (LEASE11)
+	pages       map[uint64]*page // the pages that have any state, by number
+	dirty       map[uint64]*page // the subset of pages with bytes that are dirty or being flushed; reconcile maintains it
+
+	// The lease's state, as drawn in doc.go. It is usable while both are false.
+	closing bool // it is used only to flush its dirty bytes
+	gone    bool // it has been dropped; closing is then set too
+
+	// A newer lease of this node replaces this one if they overlap.
+	maybeReplaced bool            // a LEASE request with an unknown outcome may have done so, so it absorbs no writes (CACHE9)
+	moved         map[uint64]bool // the numbers of the pages that the newer lease has inherited
 }
 
 func (h *heldLease) exclusive() bool { return h.lease.Mode == "w" }
@@ -75,17 +88,23 @@ func (h *heldLease) absorbs() bool { return h.exclusive() && h.lease.WriteBack }
 
 // page is the mutable state of a cached page.
 type page struct {
-	number    uint64
-	used      atomic.Uint64 // useClock at the last use
-	lease     *heldLease
-	image     *image   // nil if no bytes are cached; visible to readers as CACHE1 allows
-	writes    []*Write // the write-throughs in flight
-	invalid   bool     // the contents will be unknown once the writes have ended
-	inDoubt   bool     // a write may still be applied at any time until the lease ends
-	dirty     spans    // buffered, and not yet being flushed
-	flushing  spans    // being flushed
-	heapKey   uint64   // the value of used by which the LRU heap orders it
-	heapIndex int      // position in the LRU heap, or -1
+	number uint64
+	used   atomic.Uint64 // Cache.useClock at the last use; readers set it without a lock
+	lease  *heldLease
+	image  *image // nil if no bytes are cached; visible to readers as CACHE1 allows
+
+	// Write-through (write.go).
+	writes  []*Write // the writes in flight; the page is hidden while there are any
+	invalid bool     // writes overlapped, or one had an unknown outcome, so the image is discarded when the last write ends
+	inDoubt bool     // a write with an unknown outcome may still be applied, so the page is not filled again under this lease
+
+	// Write-back (writeback.go). A span is a range of addresses.
+	dirty    spans // the bytes that are buffered, and not yet being flushed
+	flushing spans // the bytes that have been handed out as pieces, until Flushed learns the outcome
+
+	// Eviction (budget.go).
+	heapKey   uint64 // a possibly outdated value of used, by which Cache.clean orders the page
+	heapIndex int    // the position in Cache.clean, or -1
 }
 
 // Range is a contiguous range of bytes.

@@ -41,7 +41,7 @@ func Until(sent time.Duration, lengthMS uint64) time.Duration {
 // Only a write-back lease can inherit dirty bytes. Granted returns the dirty bytes that are not inherited as lost. Normally
 // there are none, because the caller flushes them before it requests the lease (see BeginRequest and ReadyToRequest).
 func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost []Range) {
-	company, first, last, valid := bounds(l.Address, l.Size)
+	company, first, last, valid := bounds(l.Address, l.Size) // first and last are page numbers in that company
 	aligned := l.Address%message.PageSize == 0 && l.Size%message.PageSize == 0
 	validRange := valid && company == l.Company && aligned
 	validMode := l.Mode == "r" || l.Mode == "w" // shared or exclusive
@@ -126,7 +126,7 @@ func (c *Cache) inherit(h, o *heldLease) {
 }
 
 // drop ends a lease immediately, and returns its dirty bytes, which are lost. The result omits bytes whose flush is in flight,
-// because that flush may still succeed. If it fails, Flushed reports them as lost.
+// because that flush may still succeed. If it fails, Flushed reports them as lost. drop also forbids the lease's token (CACHE7).
 func (c *Cache) drop(h *heldLease) (lost []span) {
 	if h.gone {
 		return nil

@@ -61,20 +61,23 @@ func (im *image) cost() uint64 {
 	return message.PageSize + pageOverhead + segmentBytes*uint64(len(im.segments))
 }
 
-// table is a radix tree from page numbers in one window to images. Reads need no lock. Writes and the count fields are guarded by
-// Cache.mu.
+// table is a radix tree from page numbers in one window to images. It has three levels, and each uses one byte of the page number:
+//
+//	table.branches[high byte] ─▶ branch.leaves[middle byte] ─▶ leaf.images[low byte]
+//
+// Reads need no lock. Writes and the count fields are guarded by Cache.mu.
 type table struct {
 	branches [fanout]atomic.Pointer[branch]
 }
 
 type branch struct {
 	leaves [fanout]atomic.Pointer[leaf]
-	count  int // leaves
+	count  int // the number of leaves that are not nil
 }
 
 type leaf struct {
 	images [fanout]atomic.Pointer[image]
-	count  int // images
+	count  int // the number of images that are not nil
 }
 
 // get returns the image of page n, or nil.

@@ -10,10 +10,16 @@ import (
 	"dmalloc/message"
 )
 
-// This file handles write-back. Buffer changes only the cache, and adds the written range to p.dirty of each page. A flush moves
-// those ranges to p.flushing, and returns their bytes as pieces, which the caller sends. Flushed then removes them from
-// p.flushing. p.writes is something else: the page's write-throughs in flight (write.go). After each change, c.reconcile
-// publishes the page if readers may see it, and updates h.dirty, the lease's pages that have dirty or flushing bytes.
+// This file handles write-back. A written byte of a page p passes through these states:
+//
+//	       Buffer             Flush, NextFlush                Flushed(Written)
+//	clean ────────▶ p.dirty ───────────────────▶ p.flushing ──────────────────▶ clean
+//	                   ▲        Flushed(Refused)      │       Flushed(Fenced or Unknown)
+//	                   └──────────────────────────────┴───────────────────────▶ lost, and the lease ends
+//
+// Buffer changes only the cache. A flush returns the bytes as pieces, which the caller sends. p.writes is something else: the
+// page's write-throughs in flight (write.go). After each change, c.reconcile publishes the page if readers may see it, and updates
+// h.dirty, the pages of the lease h that have dirty or flushing bytes.
 
 // BufferResult is the result of an attempt to buffer a write in the cache.
 type BufferResult uint8
@@ -29,7 +35,7 @@ const (
 )
 
 // Buffer buffers a write of bytes at a. It requires an exclusive write-back lease, and the bytes that the write replaces must be
-// cached. txn is as in Read.
+// cached. txn identifies the allocation if it spans companies, and is zero otherwise, as in Read.
 func (c *Cache) Buffer(a message.Addr, txn message.Txn, bytes []byte, now Clock) BufferResult {
 	return c.BufferIfLeasedBy(math.MaxUint64, a, txn, bytes, now)
 }
@@ -38,7 +44,7 @@ func (c *Cache) Buffer(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 // lease's token with the index, because a token is never below the log index of its grant.
 func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, bytes []byte, now Clock) BufferResult {
 	company, first, last, ok := bounds(a, uint64(len(bytes)))
-	if !ok || last-first >= maxPages {
+	if !ok || last-first >= maxPages { // first and last are page numbers
 		return NotBuffered
 	}
 
@@ -80,8 +86,8 @@ func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, 
 	return Buffered
 }
 
-// canOverwrite reports whether all size bytes at from are cached and belong to one block, and no write to their pages is in
-// flight.
+// canOverwrite reports whether all size bytes at the address from are cached and belong to one block, and no write to their pages
+// is in flight. first and last are the numbers of those pages.
 func (h *heldLease) canOverwrite(first, last, from, size uint64, txn message.Txn) bool {
 	to := from + size
 	var block message.Addr

@@ -24,7 +24,7 @@ type Change struct {
 	Before  uint64 // the last version of a key that is gone
 	Expired bool   // the key is gone because its deadline has passed
 
-	Kind    uint64 // the number of the value's type
+	Kind    uint64 // the number that identifies the value's type
 	Value   []byte
 	Expires int64 // in Unix milliseconds of the local clock; 0 if the key does not expire
 	Partial bool  // Kind, Value and Expires are unknown, so the key must be read before it is delivered
@@ -54,11 +54,13 @@ type Board struct {
 	// Limit replaces DefaultLimit if it is not 0.
 	Limit int
 
-	cursors    Cursors
-	encoded    string // cursors as text, cached by Position; empty after they have changed
-	tables     map[string]*table
-	queued     int // bytes in all queues
-	remembered int // bytes with which the watchers remember the versions that they have delivered (Watcher.known)
+	cursors Cursors           // how far each feed has been heard; Advance sets them
+	encoded string            // cursors as text, cached by Position; empty after they have changed
+	tables  map[string]*table // the tables that have watchers, by ID
+
+	// Memory accounts, in bytes.
+	queued     int // of the undelivered changes of all watchers; evict keeps it within the limit
+	remembered int // of Watcher.known of all watchers; remember keeps it within half of the limit
 }
 
 // table holds the watchers of one table.
@@ -66,11 +68,16 @@ type table struct {
 	byKey  map[string][]*Watcher // the watchers of a single key
 	ranges []*Watcher            // all others
 
-	// The feeds of two companies are not ordered against each other. After a slot has moved, the old company's feed may still
-	// report states that are older than those from the new one. marks filters them out until a barrier has drained that feed.
-	marks    map[string]mark // nil unless a move was heard since the last barrier began
-	barriers uint64          // the number of barriers that have begun
-	lastMove uint64          // the value of barriers when a move was last heard
+	// The remaining fields keep the states of a key in order while it moves to another company. The feeds of two companies are not
+	// ordered against each other, so the old company's feed may still report version 5 after the new one has reported version 6.
+	//
+	//  1. Moved creates marks.
+	//  2. Heard marks the newest state of each key, and drops any state that is not newer than the key's mark.
+	//  3. A barrier drains the old feed. When it ends, it removes the marks that were set before it began. If no move was heard
+	//     since it began, it sets marks to nil.
+	marks    map[string]mark // by key; nil unless the table is moving
+	barriers uint64          // the number of barriers that have begun; it serves as the clock for lastMove and for each mark
+	lastMove uint64          // the value of barriers when Moved was last called
 }
 
 // mark is the newest state that was heard of a key.
@@ -233,8 +240,8 @@ func (b *Board) release(w *Watcher, c *Change) {
 	}
 }
 
-// keepNewest stores c in states, which is one of w's queues, unless the key has a newer state there. It reports whether the key
-// was not in states before.
+// keepNewest stores c in states, which is w.queue or w.early, unless the key has a state there that is at least as new. It reports
+// whether the key was not in states before.
 func (b *Board) keepNewest(w *Watcher, states *map[string]*Change, c *Change) (added bool) {
 	old := (*states)[c.Key]
 	if old != nil && old.Order() >= c.Order() {

@@ -5,8 +5,14 @@ import (
 	"slices"
 )
 
-// A Board does no I/O, so a watcher that needs some gives its caller a Task. The methods below complete tasks. They use these
-// fields of a Watcher:
+// A Board does no I/O, so a watcher that needs some gives its caller a Task. The methods below complete tasks, and so move the
+// watcher through its phases:
+//
+//	syncing ── Synced ─┬─▶ reading ──── Paged, once for each page ─┬─▶ following
+//	                   └─▶ replaying ── Resumed ───────────────────┘
+//
+// A page is a batch of consecutive keys with their current states. A Load changes no phase: it fetches a value that a feed has
+// omitted. A restart returns the watcher to syncing. The methods use these fields of a Watcher:
 //
 //	readUpTo  the keys before this one have been read, so their changes go directly to the queue
 //	early     changes of later keys that arrive while a page is being read
@@ -31,9 +37,9 @@ const (
 // Task is I/O that a watcher needs. A watcher has one task at a time, and the caller must complete it or call Leave.
 type Task struct {
 	Kind     TaskKind
-	Range    Range
-	Change   *Change
-	From, To Cursors
+	Range    Range   // for Page: the keys that are still unread
+	Change   *Change // for Load: the change that lacks its value
+	From, To Cursors // for Replay: the position to resume at, and the feeds' cursors when the task began
 
 	watcher *Watcher
 	attempt int // the watcher's restart count when the task began; see Void
@@ -43,7 +49,7 @@ type Task struct {
 // watcher holds one page of the state at a time.
 func (b *Board) Task(w *Watcher) (Task, bool) {
 	t := Task{watcher: w, attempt: w.attempt}
-	switch {
+	switch { // the first case that applies wins, so a Load precedes the work of any phase
 	case w.busy || w.table == nil: // a task is running, or the watcher has left
 		return t, false
 	case w.partial != nil: // the next change to deliver lacks its value
@@ -76,9 +82,12 @@ func (t *Task) finish() bool {
 	return !t.Void()
 }
 
-// Synced completes a Sync, and lets the watcher read or replay. The barrier guarantees that every change that the feeds report from
-// now on was made after all of them had begun. If such a change is followed by a move of its key, the board therefore hears of
-// the move, and can keep the key's states in order.
+// Synced completes a Sync, and lets the watcher read or replay.
+//
+// The barrier is needed for keys that move between companies. The feeds begin at different times, so one feed could report a
+// change of a key, while the key's later move is missed by a feed that had not begun yet. After the barrier, every change that a
+// feed reports was made after all feeds had begun. The board therefore hears of any later move, and can keep the key's states in
+// order (see table.marks).
 func (b *Board) Synced(t *Task) {
 	w := t.watcher
 	if !t.finish() {
@@ -108,8 +117,10 @@ func (b *Board) Paged(t *Task, rows []*Change, end string) {
 		states[c.Key] = c
 	}
 
-	// Apply the changes that arrived while the page was read. A removal is an event only if the consumer may have the key. That
-	// is so if the watcher is comparing: it reads the state again, and delivers only the differences from known.
+	// Merge the changes that arrived while the page was read. Each replaces the page's state of its key if it is newer.
+	//   - A change beyond the page is dropped, because a later page will have the key's state.
+	//   - A removal is delivered only if the consumer may have the key. That is so if w.comparing is set: the watcher is reading
+	//     the state again after a restart, and the consumer has kept its keys.
 	for key, c := range w.early {
 		b.release(w, c) // c leaves w.early, so it no longer counts toward the memory limit
 		old := states[key]

@@ -2,6 +2,19 @@ package fanout
 
 import "slices"
 
+// A watcher queues the changes of its range until its consumer takes them:
+//
+//	Board.Heard ─▶ offer ─┬─ the key has been read ─────────────────────────▶ queue ─▶ Next ─▶ the consumer
+//	                      ├─ a page is being read ─▶ early ─▶ Board.Paged ──▶ queue
+//	                      └─ otherwise: dropped, because a later page has the key's state
+//
+// A watcher restarts when changes may have been missed, or when its queue is evicted. It drops the queue, and catches up in one of
+// three ways:
+//
+//	it has a position (resume)                it replays the changes since then
+//	it knows the consumer's versions (known)  it reads the state again, and delivers only the differences
+//	neither                                   it delivers a Reset, the whole state, and a Ready
+
 // maxKnownBytes bounds a watcher's record of the keys that it has delivered: about 1,000 short keys.
 const maxKnownBytes = 128 << 10
 
@@ -34,7 +47,7 @@ type Watcher struct {
 	Wake  func() // called when Next or Task may have something new; it must not call the Board
 
 	table    *table // nil once the watcher has left
-	id       string // identifies Table and Range in a position
+	id       string // identifies Table and Range; it is the prefix of this watcher's positions
 	phase    phase
 	attempt  int     // grows with each restart; a task that began in an earlier attempt is void
 	busy     bool    // a task is running
@@ -45,10 +58,10 @@ type Watcher struct {
 	keys  []string           // the keys that have undelivered changes, in the order of delivery
 	queue map[string]*Change // the newest undelivered state of each element of keys
 	early map[string]*Change // changes of unread keys that arrived while a page was being read
-	bytes int                // in queue and early
+	bytes int                // the memory of queue and early, by which evict chooses the watchers to restart
 	due   int                // how many of keys must be delivered before the next page is read, or before the event Ready
 
-	oweReset, oweReady bool // these events have yet to be delivered
+	oweReset, oweReady bool // Next has yet to deliver the event Reset, or Ready
 
 	// A partial change lacks its value. Next puts it into partial, the task Load reads the key, and Loaded puts the result into
 	// loaded, which Next then delivers.
@@ -210,7 +223,7 @@ func (b *Board) dequeue(w *Watcher) *Change {
 // Next returns a watcher's next event. If there is none, the caller asks for a Task, and then waits for Wake.
 func (b *Board) Next(w *Watcher) (Event, bool) {
 	for w.table != nil {
-		// Find the next candidate for delivery, unless a Reset or a Ready is due first.
+		// Find the next candidate for delivery, unless a Reset or a Ready is due first. The cases are in order of priority.
 		var c *Change
 		switch {
 		case w.oweReset:

@@ -12,22 +12,43 @@ import (
 	"dmalloc/message"
 )
 
-// evidence is what the cells of one column have in common. Infer chooses the column's type from it.
+// evidence is what the cells of one column have in common. Infer passes each cell to add, and then asks kind for the type.
+// The column gets the type bool, int or float only if every cell that has a value fits that type. Otherwise it is text.
+//
+//	cell          counted in
+//	(empty)       empties
+//	42            cells, ints, plainInts, floats
+//	1.5           cells, floats
+//	007           cells only, because a number would lose the zeros
+//	true          cells, words, bools
+//	hello         cells, words
+//
+// A column of numbers may still stay text, because its cells may mean something else: 3.10 may be a version, and 1,234 a list.
+// add collects the signs of that, and settleTypes (infer.go) judges them after the pass.
+//
+// A field that "describes" a cell holds its position and text for a message, and is "" if there is no such cell.
 type evidence struct {
-	cells, empties, nulls   int              // cells counts those that are neither empty nor null
-	emptyTexts              int              // the empty cells that are not missing values if the column is text
-	plainInts, ints, floats int              // cells that fit each type; plainInts are written as a program prints them
-	bools, deadlines        int              // cells that are true or false, or a time as an export writes it
-	hasTime                 bool             // some cell is a time with its zone
-	numbers                 *numbers         // reads the column's numbers, and tracks their decimal mark
-	notation                csvtext.Notation // finds the cells that would lose information as numbers
-	unlikeExport            bool             // some number is not quoted as in an export of text, which quotes exactly those like 3.10
-	quotedZeroEnded         bool             // some cell is like "3.10", with the quotes
-	bareValue               bool             // some number, date or boolean has no quotes
-	firstComma              string           // describes a cell that stays text, but would be a number with a decimal comma
-	doubt                   string           // describes a cell that may be a number, but also something that a number would not keep
+	// Each cell counts in exactly one of these three: it has a value, is empty, or has a word that stands for a missing value.
+	cells, empties, nulls int
+	// emptyTexts counts those of empties that the file marks as text, such as "". In a column of text, they are not missing values.
+	emptyTexts int
 
-	words      int      // cells that do not even look like numbers
+	// These count the cells that fit each type. A cell may fit several.
+	plainInts, ints, floats int  // plainInts are those of ints that are written as a program prints them
+	bools, deadlines        int  // a deadline is a time as an export writes it
+	hasTime                 bool // some cell is a time with its zone; findSpecial uses this and deadlines
+
+	// With these, settleTypes decides whether a column of numbers stays text.
+	numbers         *numbers         // reads the column's numbers, and tracks their decimal mark
+	notation        csvtext.Notation // finds the cells that would lose information as numbers
+	unlikeExport    bool             // the quotes differ from an export of text, which quotes exactly the numbers like 3.10
+	quotedZeroEnded bool             // some cell is like "3.10", with the quotes
+	bareValue       bool             // some number, date or boolean has no quotes
+	firstComma      string           // describes a cell that stays text, but would be a number with a decimal comma
+	doubt           string           // the decision of settleTypes: it describes the cell that keeps the column text
+
+	// Words are the cells that do not even look like numbers.
+	words      int
 	markers    []string // the different words that usually mean a missing value, such as NA
 	otherWords bool     // some word is not such a marker
 
@@ -60,7 +81,7 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 			e.emptyTexts++
 		}
 		return
-	case len(cell) > keyLimit && e.firstLong == "" && len(csvtext.CellText(cell)) > keyLimit:
+	case len(cell) > keyLimit && e.firstLong == "" && len(csvtext.CellText(cell)) > keyLimit: // noted, and then examined as usual
 		e.firstLong = where()
 	}
 
@@ -98,18 +119,20 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 	if csvtext.IsPlainInteger(s) || identifier.MatchString(s) {
 		return
 	}
-	if e.numbers.commaFile && e.numbers.mark == "" && csvtext.ReadNumber(s, ".") == "" { // invalid with a decimal point
+	// In a comma-separated file without a known decimal mark, only numbers that are valid with a decimal point count.
+	if e.numbers.commaFile && e.numbers.mark == "" && csvtext.ReadNumber(s, ".") == "" {
 		if e.firstComma == "" && csvtext.ReadNumber(s, ",") != "" {
 			e.firstComma = describe()
 		}
 		return
 	}
-	if e.ints < earlierCells && e.floats < earlierCells { // the column cannot have a numeric type anyway
+	if e.ints < earlierCells && e.floats < earlierCells { // earlier cells have already ruled out both int and float
 		return
 	}
 
+	e.unlikeExport = e.unlikeExport || text != csvtext.IsZeroEnded(s) // it is quoted but not like 3.10, or the reverse
+
 	// Count the types that the number fits. n is the number in JSON's notation; true says that it may have a fraction.
-	e.unlikeExport = e.unlikeExport || text != csvtext.IsZeroEnded(s)
 	if n := e.numbers.read(s, true, where); n != "" {
 		if isInt64(n) {
 			e.ints++
@@ -117,9 +140,10 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		if _, err := floatType.Import(json.Number(csvtext.ShortFloat(n))); err == nil {
 			e.floats++
 		}
-		// Note whether the cell would lose something as a number, such as the last zero of 3.10. Skip "0", the placeholder that
-		// read returns for an ambiguous number, whose notation cannot be judged yet.
-		if n != "0" || e.numbers.commaFile { // otherwise a question about the decimal mark comes first
+		// Note whether the cell would lose something as a number, such as the last zero of 3.10. For an ambiguous number such as
+		// 1,234, read returns the placeholder "0". Skip that, because the user is first asked about the decimal mark. The exception
+		// is a comma-separated file, where settleTypes may keep the column as text instead, and then needs the cell's description.
+		if n != "0" || e.numbers.commaFile {
 			e.notation.Add(s, n, describe)
 		}
 	}
@@ -184,7 +208,8 @@ func (e *evidence) isOptional() bool {
 
 func (e *evidence) isNumber() bool { return e.kind() == "int" || e.kind() == "float" }
 
-// whyText explains the type text where the user may expect another, and describes the first cell that caused it.
+// whyText explains the type text where the user may expect another, and describes the first cell that caused it. The first reason
+// that applies wins. It returns "" if there is nothing to explain.
 func (e *evidence) whyText(o Options) (reason, first string) {
 	switch {
 	case e.doubt != "":

@@ -13,13 +13,25 @@ import (
 	"dmalloc/message"
 )
 
+// This file derives a table's definition from a file. For CSV, inferCSV takes these steps:
+//
+//  1. It finds the header, and reads every cell into the evidence of its column (evidence.go).
+//  2. settleNames drops the unused columns.
+//  3. findSpecial chooses the columns of the key, and the column of deadlines: the times at which the rows expire. The other
+//     columns make up the value.
+//  4. settleTypes keeps a column of numbers as text if its cells may mean something else.
+//  5. inferKey and valueType turn the columns' types into the Definition.
+//
+// Inference also stores its choices in f.options and f.header, so that the later pass of Read makes the same ones. A note
+// (f.notes) tells the user of a choice that may be wrong. A Question is an error that makes the user choose.
+
 // Definition is a table that fits a file.
 type Definition struct {
 	Keys string          // the key type
 	Type json.RawMessage // the value type
 }
 
-// rowNumberKey is the key type for RowNumber.
+// rowNumberKey is the key type of a table whose keys are the numbers of the file's rows (the option Key is RowNumber).
 const rowNumberKey = "row:int"
 
 // Infer reads the whole file, and returns the definition of a table that can hold it. Read then uses the same header and key.
@@ -37,17 +49,18 @@ func (f *File) Infer() (Definition, error) {
 func (f *File) inferJSONLines() (Definition, error) {
 	o := &f.options
 	d := Definition{Keys: rowNumberKey, Type: json.RawMessage(`"any"`)}
-	if numbersRows(o.Key) {
+	if numbersRows(o.Key) { // the key is the row's number
 		return d, nil
 	}
 
-	// Read all lines to find the type of each member of the key, and whether the lines are flat objects (see jsonl.go).
+	// Read all lines to find the type of each member of the key, and which of two layouts the lines have (see jsonl.go). A line of
+	// an export has only the members key, value and expires. A flat line has others, and is as a whole the row's value.
 	names := o.Key
 	if names == nil {
 		names = []string{keyName}
 	}
 	types := slices.Repeat([]string{"int"}, len(names))
-	flat := true       // every object has a member that an export cannot have, so each object as a whole is a value
+	flat := true       // every line so far is flat
 	var keyless string // describes the first line that lacks a member of the key
 	err := f.eachLine("inferring the types", new(counts), func(line []byte, number int) error {
 		object, err := parseObject(line, number)
@@ -84,7 +97,7 @@ func isInt64(s string) bool {
 	return err == nil
 }
 
-// keyType names the key's columns as the file does, where the rules for names allow that.
+// keyType returns a key type such as "city:text,year:int". It omits a column's name if that is not a valid name, or is just "key".
 func keyType(names, types []string) string {
 	parts := slices.Clone(types)
 	for i, name := range names {
@@ -102,7 +115,7 @@ type inference struct {
 	columns        []evidence  // for each column, what its cells have in common
 	numbers        fileNumbers // for each column, what its numbers show about the decimal mark
 	key            []int       // the columns of the key; nil for row numbers
-	deadline       int         // the column of the deadlines, or -1
+	deadline       int         // the column that says when each row expires, or -1
 }
 
 // inferCSV is Infer for CSV.
@@ -193,8 +206,9 @@ func (x *inference) settleNames(written []string) (renamed tally) {
 // exportedDeadline matches the name that an export gives to the column of deadlines.
 var exportedDeadline = regexp.MustCompile(`^_*` + deadlineName + `$`)
 
-// findSpecial finds the columns of the key and of the deadlines. A column holds deadlines by default only in the layout
-// key,value,expires, or if everything about the file looks like an export, because ordinary data must not make rows expire.
+// findSpecial finds the columns of the key and of the deadlines. written has the names as the header spells them. Unless the
+// option Expires names it, a column holds deadlines only in the layout key,value,expires, or if everything about the file looks
+// like an export, because ordinary data must not make rows expire.
 func (x *inference) findSpecial(o Options, written []string) (err error) {
 	find := func(name, option string) int {
 		i := findName(x.Names, name)
@@ -224,7 +238,8 @@ func (x *inference) findSpecial(o Options, written []string) (err error) {
 			x.deadline = 2
 		}
 	case x.isExportWithExpires(written):
-		// An export has an empty column of deadlines only after a field of that name: see NewWriter.
+		// An empty last column proves nothing by itself. An export writes one only if the field before it is also called expires
+		// (see NewWriter), so only then does it count.
 		last := len(x.Names) - 1
 		e := x.columns[last]
 		onlyDeadlines := e.deadlines == e.cells
@@ -278,15 +293,18 @@ func (x *inference) holdsValues(i int) bool {
 }
 
 // settleTypes keeps as text the columns whose numbers may be something else, such as the version 3.10. It does so by setting
-// their doubt, which evidence.kind reads. It returns notes on the types that may surprise, and a Question if a numeric column
-// has no known decimal mark.
+// their doubt, which evidence.kind reads. It returns notes on the types that may surprise.
+//
+// It also settles the decimal marks. A number such as 1,234 is ambiguous, and leaves an open Question in its column's numbers.
+// settleTypes drops the questions that do not matter, and x.numbers.end returns one that remains.
 func (x *inference) settleTypes(o Options) (notes []string, err error) {
 	// A file that leaves some numbers without quotes uses its quotes to mark text.
 	leavesValuesBare := slices.ContainsFunc(x.columns, func(e evidence) bool { return e.bareValue })
 	for i := range x.columns {
 		e := &x.columns[i]
-		if o.Decimal == "" && e.isNumber() {
-			// These are signs that the file's writer regarded a cell such as 3.10 as text.
+		if o.Decimal == "" && e.isNumber() { // a user who sets the option Decimal has said that the cells are numbers
+			// A cell such as 3.10 is more likely to be text if the column also has plain integers, or if the quotes suggest so:
+			// the cell is quoted although other values are bare, or the file is quoted exactly as an export of text would be.
 			quotedAsText := leavesValuesBare && e.quotedZeroEnded
 			quotedAsInExport := x.Delimiter == ',' && !x.Quoted && !e.unlikeExport
 			e.doubt = e.notation.Doubt(e.plainInts > 0 || quotedAsText || quotedAsInExport)
@@ -294,7 +312,7 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 		if !x.holdsValues(i) || !e.isNumber() {
 			// The column is not stored as numbers, so drop its question about the decimal mark. Keep whether it may have decimal
 			// commas, which casts doubt on the mark of the other columns.
-			mostlyNumbers := !e.otherWords || 2*e.words <= e.cells
+			mostlyNumbers := !e.otherWords || 2*e.words <= e.cells // its words are all like NA, or at most half of its cells
 			*e.numbers = numbers{mark: e.numbers.mark, maybeComma: e.firstComma != "" && mostlyNumbers}
 		}
 	}
@@ -310,6 +328,7 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 		}
 	}
 
+	// Explain each column of the value that is text although the user may expect another type.
 	var reasons tally
 	for i, e := range x.columns {
 		if reason, first := e.whyText(o); reason != "" && x.holdsValues(i) {

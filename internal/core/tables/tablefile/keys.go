@@ -17,13 +17,14 @@ import (
 // If the key that Infer has chosen is empty or not unique, the import fails with a Question. This file searches the file for
 // another key to suggest in it.
 
-// The search for a key keeps a hash of each cell that it examines, so these bound its memory.
 const (
+	// The search for a key keeps a hash of each cell that it examines, so these bound its memory.
 	searchColumns = 24
 	searchCells   = 1 << 18
-	// maxKeyParts and maxKeyPart keep a suggested key readable, and within the size limit.
-	maxKeyParts = 4
-	maxKeyPart  = 200
+
+	// These keep a suggested key readable, and within the size limit.
+	maxKeyParts = 4   // columns in a key
+	maxKeyPart  = 200 // bytes in one of its cells
 )
 
 var (
@@ -127,9 +128,13 @@ func (s *keySearch) add(names []string, cell func(int) string) error {
 	return nil
 }
 
-// find returns a unique key other than failed, as a value of the option Key, or "". It prefers a column that is named like a key,
-// then the leading columns together, then a column of text. A column of numbers may be unique by chance, so it does not count by
-// itself.
+// find returns a key that is unique in the recorded rows, as a value of the option Key, or "". It skips failed, the key that did
+// not work. It tries the candidates in this order:
+//
+//  1. a column that is named like a key;
+//  2. the first column, and then the first two together;
+//  3. a column of text (any other column of numbers may be unique by chance);
+//  4. the first three or four columns together.
 func (s *keySearch) find(failed []string) string {
 	columns := slices.DeleteFunc(s.columns, func(c searchedColumn) bool { return c.unfit })
 	var named, leading, texts [][]searchedColumn

@@ -14,10 +14,12 @@ import (
 	"dmalloc/message"
 )
 
-// Files with tabs or pipes between their cells are often written without quoting, or with backslash escapes. Their beginning
-// need not show which, so the functions here read the whole file to decide.
+// Files with tabs or pipes between their cells are often written without quoting, or with backslash escapes. The cell "a" may then
+// mean a, or the three characters as they stand. Likewise, \t may mean a tab, or two characters. A file's beginning need not show
+// which, so the functions here read the whole file: chooseQuoting decides about quotes, and checkEscapes about backslashes.
 
-// dumpEscape matches the escapes that a path does not contain: \N, and \\ except at the beginning of a cell.
+// dumpEscape matches the escapes that are typical of a database dump, because a Windows path does not contain them: \N at the
+// beginning of a cell, and \\ elsewhere.
 var dumpEscape = regexp.MustCompile(`(^|[\t|])\\N|[^\t|"]\\\\`)
 
 // checkEscapes returns a Question about a file that has backslashes, if they are all valid escapes of PostgreSQL's and MySQL's text
@@ -71,7 +73,7 @@ func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 // quoteSurvey is what a whole file looks like under one quoting.
 type quoteSurvey struct {
 	fit       csvtext.Fit // from worst to best: Broken (a row is invalid), Loose (a row is short), Exact
-	first     string      // describes the first quoted cell
+	first     string      // the position of the first quoted cell, for messages; "" if there is none
 	escaped   bool        // a quoted cell on one line contains a quote or the delimiter, which shows a writer that quotes
 	multiline bool        // a quoted cell contains a line end, so it may have swallowed rows
 	bare      bool        // an unquoted cell contains a quote, which shows a writer that does not
@@ -94,7 +96,8 @@ func (f *File) chooseQuoting(h csvtext.Header, named bool) (string, error) {
 		return "", err
 	}
 
-	// Prefer the quoting that fits better. If that does not decide, go by the signs of how the file's writer treats quotes.
+	// Prefer the quoting that fits better. If that does not decide, go by the signs of how the file's writer treats quotes. The
+	// signs all come from with, the reading with quotes. The first case that applies wins.
 	bothFit := with.fit == without.fit && !with.multiline && !with.bare
 	writerQuotes := with.escaped || with.byColumn || with.byComma
 	switch {
@@ -102,7 +105,7 @@ func (f *File) chooseQuoting(h csvtext.Header, named bool) (string, error) {
 		return csvtext.DoubleQuotes, nil
 	case with.fit == csvtext.Broken && with.escaped && !with.bare: // a writer has quoted, so the file has an error
 		return csvtext.DoubleQuotes, nil
-	case with.fit == csvtext.Broken, with.bare && !with.escaped:
+	case with.fit == csvtext.Broken, with.bare && !with.escaped: // quoting breaks a row, or the writer evidently does not quote
 		return None, nil
 	case bothFit && writerQuotes:
 		return csvtext.DoubleQuotes, nil

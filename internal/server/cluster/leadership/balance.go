@@ -23,15 +23,18 @@ const (
 // Balancer runs on the directory's leader, and spreads leadership evenly over the nodes. It rebalances only after
 // owners have been added or removed, or after a node without a launcher has restarted. At other times, the results of `lead` and
 // of elections are left alone.
+//
+// Such an event makes a rebalance due. Once the owners have not changed for balanceAfterTicks, the Balancer transfers one
+// leadership at a time, until the spread is even.
 type Balancer struct {
 	host       Host
 	noLauncher bool
 
 	// Only tick uses these.
-	nodes, companies int                       // counts at the previous tick; 0 for a new leader
-	quietTicks       int                       // ticks since a change was last in progress
-	boots            map[message.NodeID]uint64 // the last start in which each node was seen alive
-	restarted        time.Time                 // time of a restart that has not triggered balancing yet; zero if none
+	nodes, companies int                       // their numbers at the previous tick; 0 if this node was not balancing then
+	quietTicks       int                       // ticks since the last event or change of owners
+	boots            map[message.NodeID]uint64 // for each node, the boot number of the last restart that noteRestarts has seen
+	restarted        time.Time                 // when it saw a restart that has not made a rebalance due yet; zero if none
 
 	due      atomic.Bool     // the leadership may be uneven; set by tick, and cleared when no transfer is left
 	transfer wait.SingleTask // runs transferNext
@@ -42,7 +45,7 @@ func NewBalancer(host Host, noLauncher bool) *Balancer {
 	return &Balancer{host: host, noLauncher: noLauncher}
 }
 
-// Service returns the hook.
+// Service returns the hook with which the node calls tick periodically.
 func (b *Balancer) Service() service.Service { return service.Service{Name: "balancer", Tick: b.tick} }
 
 // tick starts one leadership transfer, chosen by ring.NextTransfer, if this node leads the directory, a rebalance is due, and no
@@ -64,7 +67,7 @@ func (b *Balancer) tick() {
 	// Nodes or companies that come and go, and restarts, make a rebalance due.
 	nodes := len(d.Present())
 	companies := len(d.Companies)
-	resized := b.nodes > 0 && (nodes != b.nodes || companies != b.companies)
+	resized := b.nodes > 0 && (nodes != b.nodes || companies != b.companies) // a new leader has no earlier numbers to compare
 	restarted := time.Since(b.restarted) < restartAge
 	b.nodes = nodes
 	b.companies = companies

@@ -24,23 +24,27 @@ var retakeBackoff = backoff.Exponential{First: time.Second, Max: 30 * time.Secon
 
 // Master acts if this node is the master: the node that a user has chosen to lead all companies that it owns. The master requests the
 // transfers itself, because it is the first to know that it has restarted and caught up.
+//
+// At each tick, it asks for every company that another node leads. Two things hold it back: a backoff for each company, and a
+// user who has moved a company's leadership away from the master on purpose (see yield).
 type Master struct {
 	host Host
 
 	takeover wait.SingleTask                       // runs takeOverAll
 	backoffs map[message.CompanyID]takeoverBackoff // used only by tick
 
-	mu      sync.Mutex                   // guards what follows
-	yielded map[message.CompanyID]uint64 // companies that a user has transferred away, with the term in which this node led them
-	// requests cancels the latest takeover request for each company. A request is repeated until this node leads, so it could undo
-	// a user's transfer.
+	mu sync.Mutex // guards what follows
+	// yielded has the companies that a user has transferred away, each with the term in which this node led it.
+	yielded map[message.CompanyID]uint64
+	// requests has, for each company, the function that cancels the latest takeover request. yield calls it, because a request is
+	// repeated until this node leads, and so could undo the user's transfer.
 	requests map[message.CompanyID]context.CancelFunc
 }
 
 // NewMaster returns the Master of a node.
 func NewMaster(host Host) *Master { return &Master{host: host} }
 
-// Service returns the hook.
+// Service returns the hook with which the node calls tick periodically.
 func (m *Master) Service() service.Service { return service.Service{Name: "master", Tick: m.tick} }
 
 // takeoverBackoff holds the time of the last takeover request for a company, and the delay before the next one.
@@ -54,7 +58,7 @@ type takeoverBackoff struct {
 func (t takeoverBackoff) next(now time.Time) (takeoverBackoff, bool) {
 	since := now.Sub(t.at)
 	switch {
-	case t.at.IsZero() || since >= retakeBackoff.Max:
+	case t.at.IsZero() || since >= retakeBackoff.Max: // the first request, or the first for a long time
 		return takeoverBackoff{at: now, wait: retakeBackoff.First}, true
 	case since < t.wait:
 		return t, false
@@ -88,8 +92,8 @@ func (m *Master) beginRequest(company message.CompanyID, cancel context.CancelFu
 	return !yielded
 }
 
-// HasYielded reports whether a user has transferred a company away. It clears that record if this node leads again in a later
-// term.
+// HasYielded reports whether a user has transferred a company away. leads says whether this node leads the company now, and
+// term is the current term. If it leads again, in a later term than the one that it gave up, HasYielded clears the record.
 func (m *Master) HasYielded(company message.CompanyID, leads bool, term uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -25,8 +25,8 @@ func (t *Transfers) otherVoters(c *message.Company) []message.Owner {
 // candidate is a node that may take over a leadership.
 type candidate struct {
 	message.NodeStatus      // empty if it did not answer in time
-	master             bool // it would take the leadership anyway
-	leads              int  // companies, including those that it is about to get
+	master             bool // it is the master, which would take the leadership anyway
+	leads              int  // the number of companies that it leads, including those that it is about to get
 }
 
 // candidates asks the given nodes for their status. It leaves out those that are down or stopping.
@@ -97,7 +97,7 @@ func successor(
 		at := slices.IndexFunc(c.Replicas, func(r message.ReplicaStatus) bool {
 			return r.Company == own.Company && r.Replica == o.Replica
 		})
-		if at < 0 || !readyToLead(c.Replicas[at], own.Applied, 0) {
+		if at < 0 || !readyToLead(c.Replicas[at], own.Applied, 0) { // 0: it need not have applied any particular membership change
 			later = true
 			continue
 		}

@@ -134,7 +134,8 @@ func (t *Transfers) FromSlowDisk(r *owner.Replica) {
 	owners := slices.DeleteFunc(t.otherVoters(d.Company(r.ID)), func(o message.Owner) bool {
 		return t.host.NotAlive(o.Node) || t.host.SlowDisk(o.Node)
 	})
-	ctx, cancel := context.WithTimeout(t.host.Context(), peerTimeout) // not extended, because other companies wait
+	// Unlike wait.Within, this does not extend the timeout on a slow network, because other companies wait for this call.
+	ctx, cancel := context.WithTimeout(t.host.Context(), peerTimeout)
 	defer cancel()
 	peers := t.candidates(ctx, d, (&message.Company{Owners: owners}).OwnerNodes())
 	if to, found, _ := successor(owners, r.Status(), peers); found {
@@ -142,9 +143,10 @@ func (t *Transfers) FromSlowDisk(r *owner.Replica) {
 	}
 }
 
-// ToServingOwner gives up a leadership that this node cannot use, because the directory has not recorded its restart. Until then,
-// a node serves nothing, because it cannot know whether the company was recovered while it was down. An owner whose start is
-// recorded can serve without the directory.
+// ToServingOwner gives up a leadership that this node cannot use. After a restart, a node serves nothing until the directory has
+// recorded that start, because it cannot know whether the company was recovered while it was down. If that takes longer than
+// recordGrace, the directory is probably unavailable. The leadership then goes to an owner whose start is already recorded, which
+// can serve without the directory.
 func (t *Transfers) ToServingOwner(r *owner.Replica) {
 	if t.host.StartRecorded() || t.cfg.FirstStart || time.Since(t.cfg.Started) < recordGrace {
 		return

@@ -36,6 +36,8 @@ func Wrap(inner vfs.FS, o Options) vfs.FS {
 	return &filesystem{FS: inner, o: o, filler: filler}
 }
 
+// filesystem is the result of Wrap. Each file that it opens is a log (logFile), or a sibling (siblingFile): any other file, which
+// syncs the open logs of its directory before it syncs itself.
 type filesystem struct {
 	vfs.FS
 	o      Options

@@ -28,23 +28,25 @@ import (
 type Journal struct {
 	path    string
 	frame   Framer
-	filler  []byte                   // as in logFile
+	filler  []byte                   // a buffer full of the fill pattern, for file
 	open    func(systemFile) logDisk // replaced in tests
-	maxSize int64
+	maxSize int64                    // the length of file that triggers a checkpoint
 
 	writes, shared, own atomic.Uint64 // as in Commits
 
 	logsMu sync.Mutex            // guards logs
 	logs   map[string][]*logFile // open logs, by the base name of their directory
 
-	mu         sync.Mutex // guards what follows
-	file       *logFile
-	dependents map[*logFile]bool // logs that have data in the journal
+	mu         sync.Mutex        // guards what follows
+	file       *logFile          // the journal's own file, which is written like a log
+	dependents map[*logFile]bool // the logs that have data in the journal, which a checkpoint must sync
 	record     []byte            // the current record; its buffer is reused
 	framed     []byte            // the current record as it is written; likewise
 	failed     error             // the first failure (LOGFILE3)
 
-	recorded int64 // the length of file that recordLength last saved (length.go)
+	// recorded is the length of file, including preallocated space, that recordLength last saved in a second file (length.go). A
+	// journal that is shorter at the next start has been truncated (LOGFILE5).
+	recorded int64
 }
 
 // Commits counts how logs were made durable.
@@ -58,7 +60,7 @@ type Commits struct {
 type Framer func(b []byte, at int64, record []byte) []byte
 
 const (
-	maxPiece       = 32 << 10 // bytes of one log in a record
+	maxPiece       = 32 << 10 // the most bytes of one log in a record; a log with more syncs itself
 	maxBuffered    = 96 << 10 // bytes that a log may buffer and still use the journal
 	maxJournalSize = 8 << 20  // bytes that trigger a checkpoint
 )
@@ -80,8 +82,8 @@ func NewJournal(path string, frame Framer, pattern []byte, maxBytes int) (*Journ
 
 // reset atomically replaces the journal with an empty file. A journal therefore always exists, and a missing one has been lost.
 func (j *Journal) reset() error {
-	// The new journal is written under a temporary name. Between resets, a file of that name holds the recorded length
-	// (length.go).
+	// The new journal is created under a temporary name, and then renamed. That name has a second use: between resets, the file
+	// with the recorded length has it (length.go). So this also discards the old journal's recorded length.
 	f, err := powerfs.OpenFile(j.path+nextSuffix, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -233,8 +235,10 @@ func (f *logFile) needsCommit() bool {
 func (j *Journal) addPiece(f *logFile) (end int64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	from := max(f.journaled, f.written)                        // the log's file or the journal has the data before this offset
-	mustSyncItself := f.plain || f.unsynced || f.failed != nil // a replay needs the log to be durable up to from
+	from := max(f.journaled, f.written) // the log's file or the journal has the data before this offset
+	// A replay needs the log to be durable up to from, which it is not while its file has unsynced changes. A plain file is no
+	// longer written as a log, and a failed log must report its error.
+	mustSyncItself := f.plain || f.unsynced || f.failed != nil
 	tooLarge := len(f.buffer) > maxBuffered || f.end()-from > maxPiece
 	if mustSyncItself || tooLarge {
 		return 0, false

@@ -46,34 +46,51 @@ var (
 	largeBuffers  = sync.Pool{New: func() any { return new(aligned(largeBuffer)) }}
 )
 
-// logFile is an open log. One goroutine appends, while others may sync or read it.
+// logFile is an open log. One goroutine appends, while others may sync or read it. Its fields are mostly offsets in the file:
+//
+//	base ≤ written ≤ end()    the file has the data before written, and buffer has the data from base to end()
+//	written < journaled       the data between them is durable only in the journal
+//	end() < preallocated      the file continues with the fill pattern
+//
+// A log has one of three modes, and never returns to an earlier one. It starts with direct I/O. It is cached if the file system
+// does not support that. It becomes plain, an ordinary file without a buffer, when it is closed or used in a way that logs do not
+// support (makePlain).
 type logFile struct {
 	disk    logDisk
 	filler  []byte // maxPrealloc bytes of the fill pattern
-	onClose func()
+	onClose func() // unregisters the log from its file system and its journal
 
 	journal *Journal // may be nil
 	name    string   // the log's name in journal records
 
-	// alwaysPreallocate makes every write that extends the file preallocate, so that the file's length seldom changes.
+	// alwaysPreallocate makes every write that extends the file preallocate, so that the file's length seldom changes. It is set
+	// for the journal's own file.
 	alwaysPreallocate bool
 
-	mu            sync.Mutex
-	base          int64   // file offset of buffer: written, rounded down to a sector
-	buffer        []byte  // the log's data from base on; aligned, with a capacity of whole sectors
-	own           []byte  // the log's small buffer
-	pooled        *[]byte // the larger buffer from a pool that backs buffer; nil while own does
-	written       int64   // end of the data that is in the file; the log ends at base+len(buffer)
-	preallocated  int64   // length of the file including preallocated space; 0 if there is none
-	syncRequested bool    // a Sync is waiting for a Commit
-	requestedEnd  int64   // the log's end at that Sync
-	journaled     int64   // the journal has the data from written up to here
-	reserved      int64   // end of the reserved disk space
-	unsynced      bool    // the file has changes that are not durable yet
-	cached        bool    // writes use the page cache, because direct I/O is not available
-	plain         bool    // it has become an ordinary file, after Close or an operation that logs do not support
-	closed        bool
-	failed        error // the first failed write or sync; all later ones return it (LOGFILE3)
+	mu sync.Mutex // guards what follows
+
+	// The buffer. Its memory is own or, while that is too small, pooled.
+	base   int64   // file offset of buffer: written, rounded down to a sector
+	buffer []byte  // the log's data from base on; aligned, with a capacity of whole sectors
+	own    []byte  // the log's small buffer
+	pooled *[]byte // a larger buffer from a pool, or nil
+
+	written      int64 // end of the data that is in the file
+	preallocated int64 // length of the file including preallocated space; 0 if there is none
+
+	// These are used only with a journal. Sync sets the first two, and Journal.write sets journaled.
+	syncRequested bool  // a Sync is waiting for a Commit
+	requestedEnd  int64 // the log's end at that Sync
+	journaled     int64 // the journal has the data from written up to here
+
+	reserved int64 // end of the reserved disk space
+	unsynced bool  // the file has changes that are not durable yet
+
+	// The mode.
+	cached bool // writes use the page cache
+	plain  bool // calls go directly to the field disk
+	closed bool
+	failed error // the first failed write or sync; all later ones return it (LOGFILE3)
 }
 
 func newLogFile(disk logDisk, filler []byte) *logFile {
@@ -125,7 +142,7 @@ func (f *logFile) makeSpace(n int) error {
 	if grew || free > 0 {
 		return nil
 	}
-	return f.flush(false)
+	return f.flush(false) // without a sync
 }
 
 // growBuffer switches to a larger pooled buffer, of at least n bytes if possible. It reports whether the buffer grew.

@@ -20,7 +20,7 @@ type Replay struct {
 	Dir string                 // the journal's directory
 	Log func(path string) bool // as in Options
 
-	files map[string]*replayed // a nil value means that the log has been deleted
+	files map[string]*replayed // the logs met so far, by name; a nil value means that the log has been deleted
 }
 
 // replayed is a log that a Replay has opened.

@@ -19,6 +19,11 @@ import (
 //
 //	CompactForJoin ─▶ snapshotRequests ─▶ Host.snapshotLoop: save, concurrently with Apply ─▶ compact
 //	               ─▶ CompactForJoin is true ─▶ Join
+//
+// compactForFollower does the same for a follower that returns after a long absence. All other snapshots take the same path from
+// requestSnapshot on; retention.go decides when they are due.
+//
+// In this file, c is a replica's state machine, and c.log has the statistics of its log since the last snapshot began.
 
 const (
 	// A snapshot leaves the latest entries in the log, so that a slightly lagging follower needs no snapshot. Their number is at
@@ -68,12 +73,10 @@ func (c *machine) slack() uint64 { return max(minSlackBytes, c.state.Bytes()/sla
 // entriesToKeep returns how many entries a snapshot leaves in the log for lagging followers. It keeps at most half of those since
 // the previous snapshot, so that the older log file can be deleted. An idle replica with a small state keeps none: its followers
 // have had time to catch up, and a snapshot is cheap to send to one that was down.
-//
-// Here and below, c.log has the statistics of the log since the last snapshot (retention.go).
 func (c *machine) entriesToKeep() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	idle := time.Since(c.log.applied) >= c.snapshotGap     // c.log.applied is the time of the last entry
+	idle := time.Since(c.log.applied) >= c.snapshotGap     // no entry was applied for the usual time between two snapshots
 	if idle && c.log.size(c.state.Bytes()) < tanFileSize { // the expected size of a snapshot is below that of one log file
 		return 0
 	}
@@ -94,7 +97,8 @@ func (c *machine) requestSnapshot() {
 func (r *Replica) CompactForJoin() bool {
 	c := r.machine
 	if c.snapshotPending.Load() {
-		// c.log.cost is reset when a snapshot begins, but until that snapshot is complete, Raft would send an older one.
+		// The log already looks short, because its statistics are reset when a snapshot begins. But until that snapshot is
+		// complete, Raft would send an older one.
 		return false
 	}
 
@@ -117,9 +121,13 @@ func (r *Replica) CompactForJoin() bool {
 type lagging struct {
 	catchup.Followers                              // how far each of them has come
 	round             atomic.Pointer[catchUpRound] // the index that a joining replica must reach: see CatchUpTarget
-	postponed         atomic.Pointer[time.Time]    // when a snapshot was last postponed because these followers need the log
-	waiting           atomic.Uint64                // followers whose logs end before this index wait for the pending snapshot
-	sent              atomic.Bool                  // a snapshot has been sent since the last one began
+	postponed         atomic.Pointer[time.Time]    // when Host.snapshot last gave up a request, because these followers need the log
+
+	// waiting is set by compactForFollower when it requests a snapshot, and reset to 0 when that request ends. Followers whose logs
+	// end before this index wait for the snapshot.
+	waiting atomic.Uint64
+	// sent is set when Dragonboat sends a snapshot to a follower (carrier.go), and cleared when the next snapshot begins.
+	sent atomic.Bool
 }
 
 // compactForFollower is like CompactForJoin, for a returning follower whose log ends at index last. It reports whether Raft may
@@ -134,6 +142,7 @@ func (r *Replica) compactForFollower(last uint64) bool {
 		return last >= c.lagging.waiting.Load()
 	}
 
+	// Estimate the bytes that the follower lacks. busyLog is the size above which a log is due for a snapshot without delay.
 	applied := c.applied.Load()
 	c.mu.RLock()
 	missedEntries := min(applied-min(applied, last), c.log.entries) // the inner min prevents an underflow
@@ -180,9 +189,10 @@ func (h *Host) snapshot(r *Replica) {
 	if postpone {
 		c.lagging.postponed.Store(new(time.Now())) // compactIfDue then makes no new request for a moment
 	} else {
+		// Dragonboat has two ways to say where the log is cut. CompactionOverhead keeps that many entries before the snapshot's
+		// index, which may be higher than applied by then. Followers that are catching up need the entries from a fixed index on,
+		// so for them the cut is given as CompactionIndex.
 		cut := dragonboat.SnapshotOption{CompactionOverhead: kept}
-		// Followers need the entries from a fixed index on. CompactionOverhead would count back from the snapshot's index
-		// instead, which may be higher than applied.
 		if lag > 0 && kept < applied {
 			cut = dragonboat.SnapshotOption{CompactionIndex: applied - kept}
 		}
@@ -195,7 +205,7 @@ func (h *Host) snapshot(r *Replica) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kept == 0 && c.log.entries == 0 { // the log is empty, so its older file has been deleted
-		c.log.previous = 0
+		c.log.previous = 0 // the size of that file
 	}
 	c.lastSnapshotEnd.Store(time.Now().UnixNano())
 	c.lagging.waiting.Store(0)

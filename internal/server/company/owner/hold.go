@@ -24,12 +24,18 @@ import (
 // (withoutHeld).
 //
 // The lease guard sees each message before it is queued, so the queue acts only as a part of the network (STEPPING1).
+//
+//	Raft ─▶ capture ─▶ lease guard ─▶ pending ─▶ take ─┬─▶ transmit   the user delivers the message
+//	                                                   └─▶ discard    the user drops it
+//
+// step.go executes the user's steps. A snapshot is special, because Dragonboat sends it by itself, outside the queue. The queue
+// holds only its message, and Dragonboat waits in awaitSnapshotStep until transmit or discard tells it the user's decision.
 type hold struct {
-	mu       sync.Mutex // guards the fields below
-	released bool
-	pending  []*heldMessage // oldest first
-	bytes    int            // of their entries
-	nextID   uint64         // the number that the user will see for the next message
+	mu       sync.Mutex     // guards the fields below
+	released bool           // the hold has ended
+	pending  []*heldMessage // the queue, oldest first
+	bytes    int            // the size of the log entries in pending
+	nextID   uint64         // the ID, as the user sees it, that step.go gives to the next message
 	// beats is set during a step that causes heartbeats, and lets them and their replies into the queue. At other times they are
 	// dropped, because they were already under way when the hold began, or only confirm a read.
 	beats     bool                      // heartbeats may be queued
@@ -44,12 +50,12 @@ type hold struct {
 
 // heldMessage is a message in the queue of a hold.
 type heldMessage struct {
-	raftlog.Message
-	m        pb.Message
-	to       nodeAddr
-	size     int       // bytes of its entries
-	sent     int       // attempts to transmit it
-	snapshot chan bool // capacity 1; nil unless m is a snapshot, which Dragonboat sends by itself
+	raftlog.Message            // the message as the user sees it, with node IDs in From and To
+	m               pb.Message // Dragonboat's message, with replica IDs in From and To
+	to              nodeAddr
+	size            int       // bytes of its entries
+	sent            int       // attempts to transmit it
+	snapshot        chan bool // receives the decision whether to send; capacity 1; nil unless m is a snapshot
 }
 
 // Hold puts this node's replica of a company on hold, now or when it starts, and ends the hold of any other replica. If id is
@@ -113,7 +119,7 @@ func (r *Replica) endHold() {
 		_ = r.transmit(p) // like any Raft message, it may be lost
 	}
 	r.writes.setHeld(false)
-	r.endRequest(false) // ends the beginRequest of beginHold
+	r.endRequest(false) // ends the beginRequest of beginHold; false: it was not a heavy request
 }
 
 // withoutHeld removes the messages of the held company from those that are about to be sent.
@@ -138,7 +144,7 @@ func (r *Replica) capture(all []pb.Message) {
 			fresh = append(fresh, p)
 		}
 	}
-	// Raft broadcasts in the order of a map, which is random.
+	// Raft broadcasts in the order of a map, which is random. Sort by recipient, so that the queue's order is repeatable.
 	slices.SortStableFunc(fresh, func(a, b *heldMessage) int { return cmp.Compare(a.To, b.To) })
 
 	x.mu.Lock()
@@ -151,7 +157,7 @@ func (r *Replica) capture(all []pb.Message) {
 		}
 
 		isHeartbeat := p.m.Type == pb.Heartbeat || p.m.Type == pb.HeartbeatResp
-		switch {
+		switch { // the order matters: the guard records each message that it allows, so it must not see an ignored one
 		case x.released, isHeartbeat && !x.beats: // ignored
 		case !h.guard.allow(&p.m):
 			x.withheld++

@@ -36,10 +36,14 @@ import (
 //	leader    begin ── ReadIndex ──▶ confirmed:  lease ·····▶ begin + leaseDuration
 //	follower         acknowledges ── promise ──────────────────────▶ + promiseFor(lease)  ····▶ election timeout
 //
+// allow, at the end of this file, is the entry point. Two more rules let a slow company have a longer lease (longlease.go). A
+// follower may offer one in its acknowledgment, and then makes a longer promise (OWNER20). Before it does, the node records on
+// disk that it makes such promises, so that it also keeps them after a restart (OWNER21).
+//
 // Source: section 6.4.1 of Ongaro's dissertation, "Consensus: Bridging Theory and Practice".
 type leaseGuard struct {
 	now        func() time.Duration
-	duration   time.Duration                    // of a promise
+	duration   time.Duration                    // the length of a promise for the configured lease
 	revoke     func(shard, term uint64)         // revokes the leases of this and earlier terms; called before the message is sent
 	wanted     func(shard uint64) time.Duration // the lease that a shard needs, which may require a longer promise (OWNER20)
 	longWanted chan struct{}                    // capacity 1; asks longPromisesLoop to allow longer promises
@@ -178,7 +182,8 @@ func (g *leaseGuard) recordVote(shard, term uint64) bool {
 	return true
 }
 
-// noteTransfer records that the candidate of the given term is the target of a leadership transfer (OWNER15).
+// noteTransfer records that the candidate of the given term is the target of a leadership transfer (OWNER15). The transport calls
+// it when that candidate's vote request arrives.
 func (g *leaseGuard) noteTransfer(shard, term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

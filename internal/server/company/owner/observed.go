@@ -11,10 +11,10 @@ import (
 	"dmalloc/message"
 )
 
-// This file records what a replica saves and receives: its commit index on disk, the progress of the other replicas, and why it
-// campaigns.
+// This file records what a replica saves and receives: its commit index on disk, the progress of the other replicas, and the cause
+// of each election. Nothing here affects Raft. Package raftstate reports it.
 //
-// Nothing here affects Raft. Package raftstate reports it.
+// Times are readings of coalesce.Now, a monotonic clock that returns a Duration.
 
 // observedState is what has been observed of one replica. The zero value is ready to use, and it is safe for concurrent use.
 type observedState struct {
@@ -28,9 +28,9 @@ type observedState struct {
 // observedPeer is what another replica's messages have shown. Its numbers are Raft's own, without a generation.
 type observedPeer struct {
 	Replica            uint64
-	At                 time.Duration // of its last message, by coalesce.Now
+	At                 time.Duration // the time of its last message
 	Term, Last, Commit uint64        // its term, the last index of its log, and its commit index
-	Leads              bool
+	Leads              bool          // it is the leader in Term
 	// earlierTerm is the peer's term before Term, and earlierAt is the time of its last message in that term. LastHeard needs
 	// them, because Dragonboat reports the end of a term only after the first messages of the next term have arrived.
 	earlierTerm uint64
@@ -85,7 +85,8 @@ func (s *observedState) Received(m *pb.Message) {
 	s.heard = coalesce.Now()
 	p.At = s.heard
 	if m.Term == p.Term && !m.Reject {
-		p.Last = max(p.Last, m.LogIndex+uint64(len(m.Entries))) // LogIndex precedes a leader's entries, or is what a follower has
+		// A leader's entries follow LogIndex. A follower's reply has no entries, and LogIndex is the last index that it has.
+		p.Last = max(p.Last, m.LogIndex+uint64(len(m.Entries)))
 		p.Commit = max(p.Commit, m.Commit)
 	}
 }

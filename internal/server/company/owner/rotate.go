@@ -48,17 +48,23 @@ type rotatingLog struct {
 // replicaLog is the log of one replica.
 type replicaLog struct {
 	mu     sync.Mutex    // guards the fields below, and is held during each call to db
-	db     raftio.ILogDB // nil: not open
-	closed bool
-	file   vfs.File // the newest log file
-	first  uint64   // lowest index that was appended to file, or 0 if it has no entries
-	last   uint64   // index of the last entry that this process appended
-	state  pb.State // the last state that this process saved
-	// lastIsSpare is set while the last entry is in the previous file, and is not the only entry there. RemoveEntriesTo can then
-	// free that file by saving the entry again in the new one.
+	db     raftio.ILogDB // the replica's tan instance; nil while it is not open
+	closed bool          // db must not be opened again
+
+	// rotate needs these two. replicaFS.Create resets them whenever tan starts a file.
+	file  vfs.File // the newest log file
+	first uint64   // lowest index that was appended to file, or 0 if it has no entries
+
+	// RemoveEntriesTo needs these three. tan never deletes the file with the last entry or the latest Raft state, so to free the
+	// previous file, both must be saved again in the new one.
+	last  uint64   // index of the last entry that this process appended
+	state pb.State // the last Raft state (term, vote and commit index) that this process saved
+	// lastIsSpare says that the last entry may be saved again in that way: it is in the previous file, and is not the only entry
+	// there. rotate sets it, and the next append clears it.
 	lastIsSpare bool
 }
 
+// newRotatingLog takes the arguments of Dragonboat's LogDBFactory.Create, and passes them on to each tan instance.
 func newRotatingLog(
 	cfg config.NodeHostConfig,
 	callback config.LogDBCallback,
@@ -165,7 +171,7 @@ func (l *rotatingLog) rotate(r *replicaLog) error {
 	return l.open(r)
 }
 
-// save saves one update, and notes which entries the newest file then holds.
+// save saves one update, and notes which entries the newest file then holds. update is a slice of length 1, as tan takes it.
 func (r *replicaLog) save(update []pb.Update) error {
 	if err := r.db.SaveRaftState(update, firstWorker); err != nil {
 		return err

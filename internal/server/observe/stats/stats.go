@@ -20,7 +20,8 @@ type Histogram struct {
 	max     atomic.Uint64
 }
 
-// bucketOf returns the bucket of a duration: the position of its highest bit, refined by the three bits after that.
+// bucketOf returns the bucket of a duration: the position of its highest bit, refined by the three bits after that. For example,
+// 100 ns is 1100100 in binary. Its highest bit is bit 6, and the next three are 100, so its bucket is 6*8 + 4.
 func bucketOf(ns uint64) int {
 	if ns < 8 {
 		return int(ns)

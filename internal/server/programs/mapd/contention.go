@@ -31,13 +31,13 @@ type pageStats map[int]*pageStat
 
 // pageStat records the faults of this node's programs on one page.
 type pageStat struct {
-	faults       uint64
-	waits        [15]time.Duration // the most recent fault latencies
+	faults       uint64            // the number of faults that have waited for the page
+	waits        [15]time.Duration // a ring buffer with the latencies of the latest faults, indexed by faults
 	second       int64             // the Unix time, in seconds, that arrivals refers to
 	arrivals     uint64            // how often the page has arrived at this node in that second
 	prevArrivals uint64            // the same for the second before
-	pid, thread  int               // of the last writer
-	offset       int               // in the page, of the last write
+	pid, thread  int               // the program and thread of the last write fault; 0 if there was none
+	offset       int               // the position of that write in the page
 	taken        time.Time         // when another node last took the page
 	// PinTime is how long this node pins the page after it arrives, to limit thrashing. It doubles if a fault follows right
 	// after another node takes the page, and halves otherwise.
@@ -116,7 +116,7 @@ func (all pageStats) Range(page int, write bool, now time.Time) (first, n int) {
 	return first, n
 }
 
-// Arrived notes the arrival of the page for a fault that began at the time asked.
+// Arrived notes that the page has arrived. asked is the time at which the fault began.
 func (u *pageStat) Arrived(asked time.Time) {
 	u.Rate(asked) // advances the counters to the current second
 	u.waits[u.faults%uint64(len(u.waits))] = time.Since(asked)

@@ -25,8 +25,25 @@ import (
 //  3. If the lease runs out, it freezes the memory, which revokes the programs' access, and joins again.
 //  4. When no program has used the memory for a while, it saves its pages to the log, and leaves.
 //
-// m.until is the end of the lease, and is 0 while the memory is frozen. m.epoch is 0 while the node waits for a new epoch. A
-// recall is the leader's request that the members return pages to the log, or close the mapping. A unit is a group of pages.
+// Nothing here sends those requests directly. runMembership is a loop that sends whichever request is due. Other code changes the
+// flags below, and calls m.interrupt to end the request in flight, so that the loop sends the next one at once.
+//
+//	state     flags              due sends    until
+//	joining   !joined            MapJoin      it succeeds
+//	member    joined, !leaving   RENEW        rejoin clears joined, or the memory is idle and leaving is set
+//	leaving   joined, leaving    MapLeave     it succeeds, which closes the memory, or fails, and the node stays or joins again
+//
+// A join is also how a member asks for a new epoch. The file uses these fields of memory, which memory.go declares:
+//
+//	until    the end of the lease, on the boottime clock; 0 while the memory is frozen
+//	renewed  when the last successful RENEW was sent
+//	since    the epoch in which the log added this node as a member
+//	locked   this node's programs keep locks in the memory
+//	jobs     the memory belongs to the heap of a job
+//	used     when a program last used the memory
+//
+// m.do runs a function under the memory's lock, and returns false instead if the memory is closed. A recall is the leader's
+// request that the members return pages to the log, or close the mapping. A unit is a group of pages.
 
 const (
 	// usableLease reserves the last second of the lease for revoking the programs' access (MAPD2).
@@ -39,22 +56,28 @@ const (
 
 // membership is a node's state as a member of a mapping.
 type membership struct {
-	view         *message.Mapping         // the mapping as of the last epoch that the node entered
-	epoch        uint64                   // 0 if the node is not in an epoch
-	home         *coherence.Home          // nil unless this node is the mapping's home
-	links        map[message.NodeID]*link // to the other members of this epoch
-	turn         uint64                   // the version of the recall list that the node has
-	closing      bool                     // a request is waiting for the mapping to end
-	unlinked     bool                     // the memory is freed when its last member leaves
-	fencing      bool                     // an expired member may still have programs that hold locks
-	accepting    bool                     // this node has proposed to accept the loss of pages
-	missed       uint64                   // the last epoch in which a member left
-	lostDeadline time.Time                // programs wait for that member until then
+	// The current epoch. enter sets these.
+	view  *message.Mapping         // the mapping as of the last epoch that the node entered
+	epoch uint64                   // that epoch; 0 while the node waits for a new one
+	home  *coherence.Home          // nil unless this node is the mapping's home
+	links map[message.NodeID]*link // to the other members of this epoch
 
-	joined    bool               // false if the node must request a new epoch; due then sends a join
-	flushing  bool               // a flush is running, to save and drop the node's pages
-	leaving   bool               // the node has no pages that matter, and accepts no new programs; due sends a leave
-	interrupt context.CancelFunc // cancels the request in flight, so that runMembership sends the next one
+	// The leader's news. renew sets these from each reply to RENEW.
+	turn     uint64 // the version of the list of recalls, which the next RENEW sends back
+	closing  bool   // a request is waiting for the mapping to end
+	unlinked bool   // the memory is freed when its last member leaves
+	fencing  bool   // an expired member may still have programs that hold locks
+
+	// Lost pages.
+	accepting    bool      // this node's request to accept their loss is in flight (locks.go)
+	missed       uint64    // the last epoch in which a member left
+	lostDeadline time.Time // until then, programs wait for that member to return with its pages
+
+	// The state of runMembership: see the table above.
+	joined    bool               // false if the node must request a new epoch
+	flushing  bool               // the step before leaving: a flush is saving and dropping the node's pages
+	leaving   bool               // the node has no pages that matter, and accepts no new programs
+	interrupt context.CancelFunc // cancels the request in flight
 }
 
 // rejoin requests a new epoch, which is how the protocol recovers from any lost message.
@@ -123,7 +146,8 @@ func (m *memory) due() *message.Message {
 func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duration) {
 	m.expire()
 
-	// q.Value is the step of a MAP request, and 0 for RENEW.
+	// q.Value is the step of a MAP request, and 0 for RENEW. The first case that applies wins. A RENEW that has failed for another
+	// reason, such as a timeout, matches none: the loop sends it again, and expire acts if the lease runs out.
 	switch code := message.CodeOf(err); {
 	case code == message.Missing: // the mapping no longer exists
 		m.close("the cluster continued without this node, or was restored from a snapshot")
@@ -164,20 +188,21 @@ func (m *memory) renew(news *message.Renewed, sent time.Duration) {
 
 // enter starts the epoch of the mapping v. It returns false if it had to close the memory instead.
 func (m *memory) enter(v *message.Mapping) bool {
-	if since := v.Member(m.w.self.Node).Since; since != m.since { // the epoch in which the log added this node
+	if since := v.Member(m.w.self.Node).Since; since != m.since {
 		// The log has recorded this node as a new member, so any pages from an earlier membership are invalid. The programs
 		// cannot continue if that discards their writes, or if the state of their locks may have been replaced.
 		m.holder.Freeze()
 		// Wipe discards the pages, and reports whether any had writes that no other node has seen.
 		lostWrites := m.holder.Wipe()
-		lostLocks := m.locked && m.since != 0 && m.accepted != v.Accepted // the node had locks here, and a loss was accepted since
+		// The locks are lost if the node had some as an earlier member, and a loss of pages has been accepted since its last epoch.
+		lostLocks := m.locked && m.since != 0 && m.accepted != v.Accepted
 		if lostWrites || lostLocks {
 			m.close("its node was partitioned, and the loss of its writes was accepted")
 			return false
 		}
 		m.since = since
 	}
-	m.noteAccepted(v)
+	m.noteAccepted(v)    // updates m.accepted, and tells the programs if it has changed
 	m.jobs = v.Scratch() // whether it is the heap of a job
 
 	oldLinks, oldHome := m.links, m.home
@@ -215,7 +240,7 @@ func (m *memory) expire() {
 	if m.until != 0 && boottime.Exact() >= m.until {
 		m.freeze()
 	}
-	m.fenceIfOverdue()
+	m.fenceIfOverdue() // kills the holders of locks if the memory has been frozen for too long (MAPD6)
 }
 
 // freeze revokes the programs' access to all pages, and requests a new epoch.
@@ -224,7 +249,7 @@ func (m *memory) freeze() {
 	m.until = 0
 	m.epoch = 0
 	m.deferred = nil
-	m.release(func(*pagePin) bool { return true })
+	m.release(func(*pagePin) bool { return true }) // ends all pins
 	m.rejoin()
 }
 
@@ -264,7 +289,7 @@ func (m *memory) rejoinIfBroken() {
 	}
 	if m.home != nil && m.epoch != 0 {
 		m.home.ReleaseSpares()      // periodic work of the home: lets members discard spares that are no longer needed
-		if m.home.NeedsNewEpoch() { // the epoch is running out of stamps
+		if m.home.NeedsNewEpoch() { // an epoch has a limited range of stamps, the home's sequence numbers
 			m.epoch = 0
 			m.rejoin()
 		}
@@ -323,6 +348,8 @@ func (m *memory) serves() bool {
 // leave continues to leave an idle memory, after its pages were flushed with the result err. The node leaves only once it has
 // neither pages nor spares. The flush fails if some pages are lost, and the node then keeps its data of the affected units and
 // remains a member, unless the memory is being closed.
+//
+// The first case that applies wins. If none does, or the node stays for now, leaveIfIdle starts another flush at a later tick.
 func (m *memory) leave(err error) {
 	m.flushing = false
 	switch valid, spares := m.holder.PageCounts(); {
@@ -331,7 +358,7 @@ func (m *memory) leave(err error) {
 		m.fence("its node stopped") // no program may keep a lock once the node has left (MAPD6)
 		m.leaving = true
 		m.interrupt()
-	case err == nil && m.locked: // only spares remain; the log has everything now, so let the next epoch discard them
+	case err == nil && m.locked: // only spares remain, kept for the locks; all is saved, so let the next epoch discard them
 		m.locked = false
 		m.holder.KeepSpares = false
 		m.rejoin()

@@ -20,6 +20,8 @@ import (
 // This file answers the requests that programs send over the control socket. Package ctlsock lists the operations with their
 // arguments. A request for a range of a shared memory usually has to wait for pages. It registers a callback under the memory's
 // lock, and blocks its connection's goroutine until that has run (see await).
+//
+// m.do runs a function under that lock, and returns false instead if the memory is closed. The error gone tells a program so.
 
 // unknownUser is the uid of a program whose credentials cannot be read. No user has it.
 const unknownUser = math.MaxUint32
@@ -59,7 +61,13 @@ func (g *programConn) left() (is bool) {
 
 // answer executes one request of a program, and returns the reply.
 func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) {
-	// Package ctlsock numbers related operations consecutively.
+	// Package ctlsock numbers related operations consecutively, so each group is a range:
+	//
+	//	isFileOp      attributes, contents and locks of an open POSIX object
+	//	isFileNameOp  shm_open and shm_unlink
+	//	isRangeOp     a byte range of a shared memory
+	//
+	// Put is valid only while the connection has a pin, and the range operations only while it has none.
 	isFileOp := q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock
 	isFileNameOp := q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile
 	isRangeOp := q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put
@@ -69,7 +77,7 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 	case hasPin && q.Op == ctlsock.Put:
 		err = g.put(q.Data)
 		g.put = nil
-	case isFileOp, q.Op == ctlsock.Waited:
+	case isFileOp, q.Op == ctlsock.Waited: // Waited also begins with the object's address and token
 		return g.file(q)
 	case q.Op == ctlsock.Open, q.Op == ctlsock.Unlink, q.Op == ctlsock.NewArena, isFileNameOp:
 		return g.answerFromCluster(q)
@@ -82,7 +90,7 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 		}
 		a.FDs = []int{fd}
 	case q.Op == ctlsock.Status:
-		a.Data = message.JSON(g.w.report(message.Addr(q.Args[0])))
+		a.Data = message.JSON(g.w.report(message.Addr(q.Args[0]))) // the argument is the address of a page, or 0
 	default:
 		err = message.Errorf(message.Unsupported, "mapd does not support request %d here; use the library from the same dmalloc version as the node", q.Op)
 	}
@@ -102,7 +110,7 @@ func (g *programConn) answerFromCluster(q *ctlsock.Message) (a ctlsock.Message, 
 	case ctlsock.Unlink:
 		return a, g.unlink(ctx, h, nameOf(*q))
 	case ctlsock.NewArena:
-		return g.newArena(ctx, h, q.Args[0], q.Args[1]&ctlsock.Protected != 0)
+		return g.newArena(ctx, h, q.Args[0], q.Args[1]&ctlsock.Protected != 0) // the index of a company, and flags
 	case ctlsock.OpenFile:
 		return g.openFile(ctx, h, q)
 	case ctlsock.FindFile:
@@ -133,7 +141,8 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 
 	r := request{programConn: g, m: m, offset: q.Args[2], size: q.Args[3]}
 	if q.Op == ctlsock.Watch || q.Op == ctlsock.Fence || q.Op == ctlsock.Accept {
-		// A mapping may extend past the end, and the memory may grow into it.
+		// Do not check the range against the memory's size: a program's mmap may extend past the end, and the memory may grow
+		// into it.
 		size = math.MaxInt64
 	}
 	if r.size == 0 || r.offset >= size || r.size > size-r.offset {
@@ -152,14 +161,14 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 			first:   r.first,
 			write:   flags&ctlsock.Write != 0,
 			copied:  flags&ctlsock.Copy != 0, // the program gets a copy of the contents, and may send it back
-			growing: true,
+			growing: true,                    // not all of its pages have arrived yet
 		})
 	case ctlsock.Sync: // save them to the log
 		return nil, r.sync(flags)
 	case ctlsock.Fence: // wait until the node's lease is valid
 		return nil, r.until(usableLease, func() bool {
 			m.expire()
-			return m.until != 0
+			return m.until != 0 // the end of the lease, or 0 while the memory is frozen
 		})
 	case ctlsock.Wait: // like a futex wait
 		value, timeoutMS := uint32(q.Args[4]), int64(q.Args[5])
@@ -167,9 +176,10 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	case ctlsock.Wake: // like a futex wake, on all members
 		m.do(func() {
 			waiters := int(min(q.Args[4], math.MaxInt32))
-			x := coherence.Message{Kind: coherence.Wake, Stamp: r.offset, Pages: waiters} // a Wake reuses these two fields
-			m.broadcast(x)
-			m.Send(g.w.self.Node, x)
+			// A Wake carries the word's offset in Stamp, and the number of waiters to wake in Pages.
+			x := coherence.Message{Kind: coherence.Wake, Stamp: r.offset, Pages: waiters}
+			m.broadcast(x)           // to the other members
+			m.Send(g.w.self.Node, x) // and to this node
 		})
 		return nil, nil
 	}
@@ -185,7 +195,8 @@ func (r request) watch(c *claim, q *ctlsock.Message) error {
 	}
 
 	r.m.do(func() {
-		if c.unroute == nil && r.m.claims[c.ID] == c { // otherwise the request is a duplicate
+		// adopt sets c.unroute, so a claim that has it is already served, and the request is a duplicate.
+		if c.unroute == nil && r.m.claims[c.ID] == c {
 			c.Start = start
 			c.First = r.first
 			c.Pages = r.n
@@ -222,8 +233,9 @@ func (r request) await(timeout <-chan time.Time, begin func(done func(error))) e
 	}
 }
 
-// pages waits for the request's pages, with w as their waiter. When the last one has arrived, it calls arrived under the memory's
-// lock, and waits until done is called.
+// pages waits for the request's pages, in two steps. First it registers w as their waiter. When the last page has arrived, it
+// calls arrived under the memory's lock. It then waits until done is called, which arrived may do at once or leave to a later
+// event, as sleep does.
 func (r request) pages(w *waiter, timeout <-chan time.Time, arrived func(done func(error))) error {
 	defer r.m.do(func() { r.m.waiters = slices.DeleteFunc(r.m.waiters, func(x *waiter) bool { return x == w }) })
 	return r.await(timeout, func(done func(error)) {
@@ -276,7 +288,7 @@ func (r request) pin(h *pagePin) (data []byte, err error) {
 		done(nil)
 	})
 	if err != nil {
-		_ = put(nil)
+		_ = put(nil) // releases the pages that were pinned so far
 		return nil, err
 	}
 	r.put = put

@@ -20,6 +20,16 @@ import (
 )
 
 // This file implements shm_open and shm_unlink. The C library checks permissions, with the attributes that it gets from here.
+//
+// A POSIX object has two parts, which cannot be changed together: its name is in the directory, and its allocation and mapping are
+// in a company. So each operation takes several steps:
+//
+//	shm_open    OpenFile    look up the name, and open the object; or create the object, open it, and then name it
+//	shm_unlink  FindFile    look up the name, and return the mapping's token
+//	            UnlinkFile  remove the name, and then unlink the mapping
+//
+// Other programs may act between the steps, and a program resends its request if the worker dies. OpenFile recognizes a resent
+// request by its random ID, which a new object stores as its Creator.
 
 // surveyTimeout limits how long a creation waits for unreachable nodes while it looks for the company with the most free space.
 const surveyTimeout = 500 * time.Millisecond
@@ -44,7 +54,7 @@ func needsFiles(ctx context.Context, h *client.Heap, cached *message.Directory) 
 // openFile answers OpenFile. It starts again if another program creates or removes the name at the same time.
 func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Message) (ctlsock.Message, error) {
 	name := posixName(q.Data)
-	flags := q.Args[3] | ctlsock.Handle
+	flags := q.Args[3] | ctlsock.Handle // the arguments are mode, uid, gid, flags and request ID
 	requestID := q.Args[4]
 	for {
 		var a ctlsock.Message
@@ -64,8 +74,8 @@ func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.M
 			if message.CodeOf(err) == message.Taken { // another node has created it first
 				continue
 			}
-		case err != nil:
-		case flags&ctlsock.Only != 0 && !createdBy(ctx, h, at, requestID): // O_EXCL
+		case err != nil: // the lookup has failed, or the name does not exist; err is returned below
+		case flags&ctlsock.Only != 0 && !createdBy(ctx, h, at, requestID): // O_EXCL, and another request has created the name
 			err = cmp.Or(ctx.Err(), error(message.Errorf(message.Taken, "the shared memory %s already exists", name)))
 		default:
 			// Open the existing object, and then check that the name still refers to it.
@@ -189,7 +199,7 @@ func (g *programConn) allocateFile(
 // findFile answers FindFile, the first half of shm_unlink. The second half names the object by its token, so a request that is
 // resent cannot remove a newer object of the same name.
 func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string) (a ctlsock.Message, err error) {
-	ctx = byname.Begin(ctx)
+	ctx = byname.Begin(ctx) // the context now remembers what the name resolves to
 	at, err := h.Named(ctx, name)
 	if err != nil {
 		return a, err
@@ -200,7 +210,7 @@ func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string)
 		return a, err
 	}
 	f, err := attributesAt(ctx, h, at)
-	// The pid is for unlinkFile.
+	// The results are the address, the token, this worker's pid and the owner. The program sends the first three to unlinkFile.
 	return ctlsock.Message{Args: [6]uint64{uint64(at), x.Token, uint64(os.Getpid()), uint64(f.UID)}}, err
 }
 

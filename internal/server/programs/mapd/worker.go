@@ -40,29 +40,37 @@ const (
 
 // worker is the process that serves programs and peers. Its goroutines end when the process exits.
 type worker struct {
-	nonblock.Poller                // its method Expect busy-polls briefly, to cut the latency of a message that is about to arrive
-	self            message.Mapper // this node as a member of mappings
-	config          atomic.Pointer[config]
-	full            atomic.Bool // this machine is short of memory
-	leaving         atomic.Bool // the node is stopping
-	outlives        atomic.Bool // mapd may keep running after its node has stopped
-	handingOver     atomic.Bool // other nodes must move their pages away from this one
-	heartbeat       *heartbeat
-	certs           *certs.Config
-	guard           *auth.Guard  // authenticates other workers by token; nil with certificates, and without tokens
-	pending         auth.Pending // connections of other workers that have not completed their handshake
-	cluster         *cluster
-	links           links
-	faults          faultRouter
-	board           *board.Board
-	heaps           *swap.Heaps   // the private heaps of this node's programs
-	stash           *stash.Server // the pages that this node stores for other nodes
-	programSlots    connLimiter
-	aliasFile       *os.File     // the Config.AliasListener that alias was made from
-	alias           net.Listener // the node's second control socket; see serveAlias
+	nonblock.Poller // its method Expect busy-polls briefly, to cut the latency of a message that is about to arrive
 
-	stateMu sync.Mutex
-	state   *ctlsock.Conn // to the supervisor
+	self   message.Mapper         // this node as a member of mappings
+	config atomic.Pointer[config] // the node's latest configuration
+	full   atomic.Bool            // this machine is short of memory
+
+	// The shutdown: see run.
+	leaving     atomic.Bool // Config.Leave, or the input has ended: the memories must be saved and left
+	outlives    atomic.Bool // Config.Outlive, until the input ends: mapd may keep running after its node has stopped
+	handingOver atomic.Bool // other nodes must move their pages away from stash
+
+	heartbeat *heartbeat // tells the supervisor when to replace this worker
+
+	// The cluster, and the workers of other nodes.
+	certs   *certs.Config
+	guard   *auth.Guard  // authenticates other workers by token; nil with certificates, and without tokens
+	pending auth.Pending // connections of other workers that have not completed their handshake
+	cluster *cluster     // sends requests to the nodes
+	links   links        // the connections to other workers
+
+	// The programs.
+	faults       faultRouter // passes on their page faults
+	board        *board.Board
+	heaps        *swap.Heaps   // the private heaps of this node's programs
+	stash        *stash.Server // the pages that this node stores for the programs of other nodes
+	programSlots connLimiter   // limits the connections to the control sockets
+	aliasFile    *os.File      // the Config.AliasListener that alias was made from
+	alias        net.Listener  // the node's second control socket; see serveAlias
+
+	stateMu sync.Mutex    // serializes the messages on state
+	state   *ctlsock.Conn // to the supervisor, which saves state for the next worker; see keep and inherit
 
 	mu       sync.Mutex // guards what follows
 	memories map[message.Addr]*memory
@@ -88,7 +96,7 @@ func Work() (err error) {
 	}
 
 	// Open the descriptors that the supervisor has passed.
-	programs, programsErr := net.FileListener(os.NewFile(controlFD, "door"))
+	programs, programsErr := net.FileListener(os.NewFile(controlFD, "door")) // the control socket
 	peers, peersErr := net.FileListener(os.NewFile(peersFD, "peers"))
 	w.state, err = ctlsock.Socket(stateFD)
 	if errors.Join(err, programsErr, peersErr) != nil {
@@ -153,21 +161,27 @@ func (w *worker) applyConfig(cfg ctlsock.Config) {
 	w.cluster.updatePeers()
 }
 
-// run does the periodic work, and drives the shutdown. It returns once the worker has left all mappings and the supervisor has
-// closed its input.
+// run does the periodic work, and drives the shutdown. configs delivers the node's configurations from the worker's input.
 //
-// With Config.Outlive, mapd keeps running after its node has exited, and is then an orphan. In that state, run returns as soon
-// as nothing depends on the worker (MAPD5).
+// The shutdown begins with Config.Leave, or when the input ends. It has two steps:
+//
+//  1. Each memory saves its pages and leaves its mapping, in memory.tick.
+//  2. w.leave returns the evicted pages of private heaps. Its result is the answer for the node: Left or Stays.
+//
+// run returns once the shutdown is complete and the input has ended.
+//
+// With Config.Outlive, mapd keeps running after its node has exited, and is then an orphan (Config.Orphan). Its input does not
+// end, because a new process of the node may adopt it. An orphan returns as soon as nothing depends on it (MAPD5).
 func (w *worker) run(configs <-chan ctlsock.Config) {
-	// The loop keeps resetting each of these times to now until its condition begins.
-	leaveBegan := time.Now()  // when the node started to leave
-	orphanSince := time.Now() // when the node exited
-	unusedSince := time.Now() // since when the node has been gone, and no program has used a memory
+	// Each of these times is the start of a condition. While its condition does not hold, the loop keeps resetting it to now.
+	leaveBegan := time.Now()  // the shutdown is in progress
+	orphanSince := time.Now() // mapd is an orphan
+	unusedSince := time.Now() // mapd is an orphan, and no program uses a memory
 	left := false             // the shutdown is complete
 	answered := false         // the node has been sent the answer to Config.Leave
 
 	tick := time.Tick(tickInterval)
-	for configs != nil || !left {
+	for configs != nil || !left { // configs is nil once the input has ended
 		select {
 		case cfg, more := <-configs:
 			if more {
@@ -179,10 +193,10 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 			}
 		case <-tick:
 		}
-		w.serveAlias()
+		w.serveAlias() // a new configuration may have brought a second control socket
 
 		// Do each memory's periodic work. The next heartbeat is due when the first lease ends (MAPD2).
-		late := time.Since(leaveBegan) > ctlsock.LeaveTime
+		late := time.Since(leaveBegan) > ctlsock.LeaveTime // the time for the shutdown is over
 		due := boottime.Exact() + usableLease
 		claimed := false  // some program uses a memory
 		stopping := false // some memory has yet to be saved and left
@@ -190,7 +204,7 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 			m.do(func() {
 				due = min(due, m.tick(late))
 				claimed = claimed || len(m.claims) > 0
-				stillOpen := m.holder != nil
+				stillOpen := m.holder != nil // tick may have closed it
 				stopping = stopping || (stillOpen && m.stopping())
 			})
 		}
@@ -215,7 +229,7 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 			leaveBegan = time.Now()
 			left = false
 			answered = false
-		case !left && !stopping:
+		case !left && !stopping: // step 1 is done
 			answer := w.leave(outlive, late)
 			// While a job's ranks still run here, restart the clock, so that its heap gets the full time to be saved afterward.
 			if answer == ctlsock.Stays && claimed {
@@ -282,7 +296,7 @@ func (w *worker) memory(a message.Addr) *memory {
 	return w.memories[a]
 }
 
-// keep saves a record and descriptors with the supervisor. A nil record deletes them.
+// keep saves a record and descriptors with the supervisor, under the key (kind, id). A nil record deletes them.
 func (w *worker) keep(kind uint32, id uint64, record any, fds ...int) {
 	l := ctlsock.Message{Op: kind, Args: [6]uint64{id}, FDs: fds}
 	if record != nil {
@@ -301,7 +315,7 @@ func decodeRecord[T any](l ctlsock.Message) (record T) {
 
 // inherit restores the state that the previous worker saved with the supervisor.
 func (w *worker) inherit() {
-	spares := map[uint64]memfile.File{}
+	spares := map[uint64]memfile.File{} // each memory's file of spares, by the ID of its record
 	var claims []*claim
 	for {
 		l, err := w.state.Receive()
@@ -353,7 +367,7 @@ func (w *worker) resume(claims []*claim) {
 	for _, c := range claims {
 		if w.memory(c.Memory) == nil {
 			c.wake()
-			w.keep(keptClaim, c.ID, nil)
+			w.keep(keptClaim, c.ID, nil) // deletes its record
 		}
 	}
 }

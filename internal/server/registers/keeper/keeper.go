@@ -149,7 +149,7 @@ const moveRetryDelay = 300 * time.Millisecond
 // move runs on the directory's leader. If the registers' membership is changing, it migrates them in the background,
 // unless a migration is already running.
 func (s *Service) move() {
-	r := s.host.Replica(0)
+	r := s.host.Replica(0) // company 0 is the directory
 	config := s.host.Directory().Registers
 	leadsDirectory := r != nil && r.Leads()
 	if !leadsDirectory || len(config.Next) == 0 { // Next lists the future members during a change

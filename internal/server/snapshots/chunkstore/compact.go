@@ -9,6 +9,14 @@ import (
 	"dmalloc/internal/core/snapshots/image"
 )
 
+// Deleting a chunk leaves its body in its pack as garbage. Compaction reclaims that space in rounds:
+//
+//  1. pickPacks chooses the packs that are empty or sparse.
+//  2. liveChunks scans the index for the chunks that they still hold.
+//  3. emptyPacks copies those chunks to the active pack, and deletes each pack that has become empty.
+//
+// Other writers run between these steps, so moveChunks looks each chunk up again before it moves it.
+
 const (
 	minReclaimBytes = 8 << 20 // compaction must be able to reclaim this much, and an eighth of the store
 

@@ -14,6 +14,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file detects that another program has changed or deleted the store's files. For a pack, the store compares the file's
+// metadata with a stamp that it took earlier, and makes the pack suspect if they differ. For the index, it checks that Pebble's
+// manifest and tables still exist, and tables.go verifies their contents.
+
 // fileStamp changes when a file is written, truncated or replaced. The stamp of a missing file is zero.
 type fileStamp struct {
 	size     int64

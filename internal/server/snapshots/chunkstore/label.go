@@ -120,12 +120,17 @@ func (s *Store) removeLast(name string) (freed uint64, err error) {
 	return freed, s.commitBatch()
 }
 
-// release drops one temporary reference for each name, and recursively deletes the chunks whose count reaches zero. A large
-// deletion spans several batches. The references from a deleted chunk to its children become temporary ones, so that Open can
-// finish the deletion after a crash. s.mu is held, but released between batches, so that other writers do not wait for all of them.
+// release drops one temporary reference for each name, and recursively deletes the chunks whose count reaches zero. It returns
+// their uncompressed size.
+//
+// A large deletion spans several batches, so a crash may interrupt it. Every reference that is still to be dropped is therefore
+// recorded as temporary, including those from a deleted chunk to its children. Open releases the temporary references that it
+// finds, and so finishes the deletion.
+//
+// s.mu is held, but released between batches, so that other writers do not wait for all of them.
 func (s *Store) release(names []image.Name) (freed uint64, err error) {
 	if len(names) > 0 {
-		defer s.version.Add(1)
+		defer s.version.Add(1) // results of ExclusiveBytes are then out of date
 	}
 
 	// names serves as a stack of the references that are still to be dropped.
@@ -133,7 +138,7 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 	for len(names) > 0 {
 		n := names[len(names)-1]
 		names = names[:len(names)-1]
-		s.dropTempRef(n)
+		s.dropTempRef(n) // changes only the record of temporary references; e.count includes them, and is lowered below
 		e, found, err := s.entry(n)
 		if err != nil {
 			return freed, err
@@ -231,7 +236,7 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Lab
 		if err != nil {
 			return 0, err
 		}
-		if !found || e.count > 1+ignored[n] {
+		if !found || e.count > 1+ignored[n] { // 1 is the reference by which the walk came here
 			continue
 		}
 		sum += e.size

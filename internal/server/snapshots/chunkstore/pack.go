@@ -25,7 +25,9 @@ const (
 )
 
 // packs manages the append-only files that hold the chunk bodies. The space of a deleted chunk is reclaimed only when its file is
-// removed.
+// removed. Only the active pack grows. Its bytes are in three parts:
+//
+//	0 ── durable ── synced ── written to the file ── active.size-len(buf) ── only in buf ── active.size
 type packs struct {
 	files   vfs.FS
 	dir     string
@@ -33,20 +35,20 @@ type packs struct {
 
 	compressed []byte // scratch space for add; guarded by Store.mu
 
-	mu      sync.RWMutex // guards the fields below; writers also hold Store.mu, which suffices for reading
-	all     map[uint64]*pack
-	last    uint64 // the highest pack number used so far
-	active  *pack  // pack number last, which receives new bodies; if nil, the next body starts a pack
-	buf     []byte // the tail of the active pack that is not yet written to its file
-	synced  uint64 // the length of the active pack's durable prefix
-	syncErr error  // set after a failed sync, which leaves the file's contents unknown
+	mu      sync.RWMutex     // guards the fields below; writers also hold Store.mu, which suffices for reading
+	all     map[uint64]*pack // by number
+	last    uint64           // the highest pack number used so far
+	active  *pack            // pack number last, which receives new bodies; if nil, the next body starts a pack
+	buf     []byte           // the tail of the active pack that is not yet written to its file
+	synced  uint64           // the length of the active pack's durable prefix
+	syncErr error            // set after a failed sync, which leaves the file's contents unknown
 }
 
 // pack is one file.
 type pack struct {
 	file       vfs.File  // nil if the file is missing
 	stamp      fileStamp // of the file, as this process found or left it
-	size       uint64    // includes packs.buf, for the active pack
+	size       uint64    // its length; for the active pack, this includes packs.buf
 	live       uint64    // bytes of referenced chunks
 	storedLive uint64    // the value of live that was last written to Pebble
 }

@@ -73,11 +73,17 @@ type Config struct {
 
 // Store holds a node's snapshot chunks. Its methods are safe for concurrent use.
 //
-// Changes accumulate in memory until commitBatch writes them to Pebble atomically. A chunk's reference count includes its
-// temporary references, which are also recorded separately so that Open can release them after a crash.
+// A change becomes durable in three stages:
+//
+//  1. It is pending in memory: in dirtyEntries, dirtyTempRefs, pack.live, or directly in batch.
+//  2. commitBatch syncs the new bodies, and then writes all pending changes to Pebble atomically. Readers now see them.
+//  3. commitAndSync also makes Pebble flush them to disk.
+//
+// A chunk's reference count includes its temporary references, which drafts and unfinished deletions hold. They are also recorded
+// separately, so that Open can release them after a crash.
 type Store struct {
 	cfg   Config
-	db    database
+	db    database   // the index; dbOf unwraps it, as batchOf does batch (handle.go)
 	files *movableFS // also in cfg.Files
 
 	packs      packs
@@ -88,18 +94,22 @@ type Store struct {
 
 	work      *atomic.Uint64 // see Config.Work
 	version   atomic.Uint64  // see Version
-	scrubbed  atomic.Uint64  // integrity.doubts at the start of the last complete Scrub; see NeedsScrub
+	scrubbed  atomic.Uint64  // how many doubts about packs had arisen when the last complete Scrub began; see NeedsScrub
 	indexRead atomic.Bool    // CheckIndex has succeeded
 
-	mu             sync.Mutex // guards the fields below, and serializes writes to packs
-	batch          writeBatch
-	index          indexReader           // looks up the entries of all committed batches
-	filter         nameFilter            // a Bloom filter of those entries, which saves the lookups of new chunks
-	dirtyEntries   map[image.Name]entry  // entries not yet written to Pebble; a count of 0 means deleted
+	mu    sync.Mutex // guards the fields below, and serializes writes to packs
+	batch writeBatch // the writes for the next commitBatch, to which it adds the dirty entries and counts
+
+	// Store.entry looks for a chunk in dirtyEntries first, then in filter, and only then in index.
+	index        indexReader          // reads the entries in Pebble
+	filter       nameFilter           // a Bloom filter of those entries, which saves the lookups of new chunks
+	dirtyEntries map[image.Name]entry // entries not yet written to Pebble; a count of 0 means deleted
+
 	tempRefs       map[image.Name]uint64 // number of temporary references to each chunk
 	dirtyTempRefs  map[image.Name]bool   // chunks whose tempRefs count is not yet written to Pebble
 	storedTempRefs map[image.Name]bool   // chunks that have a tempRefs count in Pebble
-	writeErr       error                 // the first failed write to Pebble; nothing is written after it
+
+	writeErr error // the first failed write to Pebble; nothing is written after it
 
 	unsyncedRepairs bool // a chunk has been rewritten since the last commitAndSync
 }
@@ -421,7 +431,7 @@ func (s *Store) chunks(names []image.Name, scratch []byte) iter.Seq2[image.Piece
 	return func(yield func(image.Piece, error) bool) {
 		var index indexReader
 		defer index.close()
-		following := sequentialReader{packs: &s.packs, scratch: scratch}
+		following := sequentialReader{packs: &s.packs, scratch: scratch} // reads the body after the previous one, by its header
 		for i, n := range names {
 			p, ok := following.next(n, len(names)-i)
 			var err error

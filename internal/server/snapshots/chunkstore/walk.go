@@ -12,8 +12,12 @@ import (
 // walkBatch is the number of children that a walk looks up, and repairs, together.
 const walkBatch = 32
 
-// walk finds out whether trees of chunks can be read. It records its verdicts (intact or broken) in the store's integrity. It
-// skips what is known to be intact, so its cost depends on how much is suspect.
+// walk finds out whether trees of chunks can be read. It descends depth first, and gives each chunk a verdict: intact if the chunk
+// and all of its descendants can be read, and broken otherwise. It skips a chunk that has a verdict already, so its cost
+// depends on how much is suspect.
+//
+// Verdicts are kept in two places: seen lasts for this walk, and Store.integrity outlasts it. Intact and Audit use both. Check
+// sets reread, and so ignores the verdicts of earlier walks.
 type walk struct {
 	s   *Store
 	ctx context.Context //nolint:containedctx // a walk lives for one call
@@ -28,9 +32,9 @@ type walk struct {
 // inspected is a chunk that a walk has looked at, without its descendants.
 type inspected struct {
 	name     image.Name
-	entry    entry // zero if the store has none
-	readable bool
-	children []image.Name
+	entry    entry        // zero if the store has none
+	readable bool         // the chunk itself is stored and undamaged
+	children []image.Name // nil for a leaf, and for a chunk that is not readable
 }
 
 // root reports whether a chunk and all of its descendants are intact.
@@ -42,6 +46,7 @@ func (w *walk) root(n image.Name) (bool, error) {
 }
 
 // visit reports whether some chunks and all of their descendants are intact. It continues after damage, to find all of it.
+// areRoots says that the walk has started at these chunks.
 func (w *walk) visit(names []image.Name, areRoots bool) (bool, error) {
 	allIntact := true
 	var bytes uint64
@@ -67,15 +72,15 @@ func (w *walk) visit(names []image.Name, areRoots bool) (bool, error) {
 		}
 	}
 
-	// Clients keep waiting for as long as the work counter grows. A repair that fails again and again must therefore not add to
-	// it.
+	// Report progress, because clients keep waiting for as long as the work counter grows. A repair that fails again and again must
+	// therefore not add to it.
 	if allIntact || w.reread {
 		w.s.work.Add(bytes)
 	}
 	return allIntact, nil
 }
 
-// skipKnown returns the names that must be inspected, and reports whether any of the others is broken.
+// skipKnown returns the names that have no verdict yet, each once, and reports whether any of the others is broken.
 func (w *walk) skipKnown(names []image.Name) (unknown []image.Name, anyBroken bool) {
 	for _, n := range names {
 		intact, seen := w.seen[n]
@@ -93,9 +98,14 @@ func (w *walk) skipKnown(names []image.Name) (unknown []image.Name, anyBroken bo
 	return unknown, anyBroken
 }
 
-// record remembers a verdict on a chunk, both for this walk and in the store. It omits intact leaves, which would take too much
-// memory and are cheap to check again. The store remembers a damaged leaf only if it is a root, because Store.Broken is asked
-// about roots. When such a root is intact again, record removes that verdict.
+// record remembers a verdict on a chunk. since is the value of integrity.now from before the chunk was read.
+//
+//	chunk         in w.seen  in the store's integrity
+//	tree          yes        yes
+//	damaged leaf  yes        only if it is a root, because Store.Broken is asked about roots
+//	intact leaf   no         no; if it is a root, an earlier verdict "broken" is removed
+//
+// Intact leaves would take too much memory, and are cheap to check again. The store keeps no verdict on a chunk that it lacks.
 func (w *walk) record(c inspected, intact, isRoot bool, since uint64) {
 	stored := c.entry.count > 0
 	isTree := c.entry.kind != image.Bytes
@@ -230,5 +240,5 @@ func (s *Store) Check(ctx context.Context, name string, damaged func(image.Name)
 			return w.read, cmp.Or(err, s.Sync())
 		}
 	}
-	return w.read, s.Sync()
+	return w.read, s.Sync() // makes the repairs durable
 }

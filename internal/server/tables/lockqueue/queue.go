@@ -37,19 +37,27 @@ type Queue struct {
 	queued int // the number of waiters of all locks
 }
 
-// lock is what the queue knows about one lock. A request is in flight from its proposal until its reply. A handover is a release
-// that is directly followed by a queued acquisition.
+// lock is what the queue knows about one lock. A request is in flight from its proposal until its reply. An acquisition leaves the
+// list of waiters in one of these ways:
+//
+//   - A handover: the holder releases the lock, and release proposes the oldest waiter directly after it.
+//   - poll finds the lock free without a handover, and proposes the oldest waiter.
+//   - poll proposes it anyway, because its delay is over, or this node has stopped leading.
+//   - A client withdraws a request for the lock, and serve proposes all waiters (LOCKQUEUE2).
+//
+// An unbroken series of handovers would starve the clients that wait outside the queue, on the change feed. So a release sometimes
+// yields: it leaves the lock free for them until resume (LOCKQUEUE3).
 type lock struct {
 	key     []byte
 	waiters []request         // oldest first
 	polled  bool              // its pollLoop is running
 	freeing bool              // the last request that was proposed is a release
-	yielded bool              // the last release left the lock to clients outside the queue
-	streak  int               // handovers since the lock was last left to clients outside the queue
+	yielded bool              // the last release has yielded
+	streak  int               // handovers since a release last yielded
 	answers []context.Context // one for each request in flight, which ends with its reply
 
-	// Replies set these, perhaps during a call of the next stage.
-	inFlight atomic.Int64
+	// Replies set these. They are atomic, because a reply may come during a call of the next stage, while Queue.mu is held.
+	inFlight atomic.Int64              // the number of requests in flight
 	refused  atomic.Bool               // a request was refused since the last release, so a client waits outside the queue
 	resume   atomic.Pointer[time.Time] // when other clients have had the time to react to the last reply
 }
@@ -94,7 +102,7 @@ func mayBeLock(m *message.Message) bool {
 // A lock is a key, and a request for it begins with a check of that key's version, which is the holder's token. The last item
 // tells what the request does: it sets the key to acquire the lock, drops the key to release it, or only checks it.
 func (q *Queue) serve(m *message.Message, reply service.Reply, next service.Handler) bool {
-	var few [2]message.Item
+	var few [2]message.Item // space for the items of a usual request, to avoid an allocation
 	items, err := message.ParseItemsInto(few[:], m.Data)
 	if err != nil || len(items) == 0 || items[0].Kind != message.CheckKey {
 		return false
@@ -135,7 +143,7 @@ func (q *Queue) serve(m *message.Message, reply service.Reply, next service.Hand
 		// A client that has given up sends this check to learn whether its acquisition took effect after all. So propose all
 		// queued acquisitions, and the check only after them (LOCKQUEUE2).
 		q.dequeue(l, func(request) bool { return true })
-		return l.inFlight.Load() > 0 && q.followAnswers(l, x)
+		return l.inFlight.Load() > 0 && q.followAnswers(l, x) // with nothing in flight, the caller passes the check on at once
 	}
 	return false
 }
@@ -213,7 +221,7 @@ func (q *Queue) acquire(r *owner.Replica, l *lock, x request) {
 
 // release proposes a release, and directly after it the oldest acquisition, unless other clients should get their chance.
 func (q *Queue) release(l *lock, x request) {
-	q.propose(l, x, true)
+	q.propose(l, x, true)                                          // true: it is a release
 	l.yielded = l.refused.Swap(false) || l.streak == longestStreak // LOCKQUEUE3
 	if l.yielded {
 		l.streak = 0

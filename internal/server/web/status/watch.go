@@ -33,14 +33,15 @@ type broadcasters struct{ cluster, node broadcaster }
 //	leave (the last) ──▶ 5 s later: the goroutine ends
 type broadcaster struct {
 	mu      sync.Mutex // guards the fields below
-	current *watch     // nil before the first viewer
-	viewers int        // of all watches
+	current *watch     // the latest watch, which may have ended; nil before the first viewer
+	viewers int        // their number in all watches, because an ended watch may still have some
 	last    uint64     // the id of the last event, from which the next watch continues
 	closed  bool
-	running sync.WaitGroup
+	running sync.WaitGroup // the goroutines of the watches
 }
 
-// watch is one run of a broadcaster's goroutine, with the pictures that it has published.
+// watch is one run of a broadcaster's goroutine, with the pictures that it has published. Each new picture is an event, and events
+// have consecutive ids. Viewers have no queues: each remembers the id that it has seen, and fetches the later events with since.
 type watch struct {
 	ctx     context.Context // ends with the goroutine
 	end     context.CancelFunc
