@@ -63,11 +63,14 @@ const (
 // Item is one check or change that a transaction makes in a company.
 type Item struct {
 	Kind ItemKind
-	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. It has two meanings.
-	// In an item about one key, it is the company that had the key's slot when the table was created, or 0 if that is the
-	// company that receives the item. But a CheckKeys, a DropKeys and a change of the table's marker (an internal key that each
-	// company has) concern all of the table's companies. In those, it is the number of companies, including the directory, to
-	// which the client sends the same item.
+	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. Its meaning depends
+	// on the item:
+	//
+	//   - In an item about one key, it is the company that had the key's slot when the table was created, or 0 if that is the
+	//     company that receives the item.
+	//   - A CheckKeys, a DropKeys and a change of the table's marker (an internal key that each company has) concern all of the
+	//     table's companies. In those, it is the number of companies, including the directory, to which the client sends the
+	//     item.
 	Route uint8
 	// KeepDeadline, which needs format 7, makes a SetKey leave the key's deadline as it is. The key must exist, unless the item
 	// is an increment, whose TTL then applies only if it creates the key.
@@ -75,6 +78,8 @@ type Item struct {
 	// Counter, which needs format 7, makes a SetKey an increment if it is not 0. Data is then the number to add to the key's
 	// value, in 8 bytes, little endian. A key that does not exist counts as 0.
 	Counter CounterForm
+
+	// The comments of the kinds say what the following fields mean. ItemKind.fields lists those that each kind uses.
 
 	Of      Txn // identifies an allocation that spans companies, if the bytes are outside its home company
 	Address Addr
@@ -121,7 +126,11 @@ func (i *Item) Length() uint64 {
 	return 0
 }
 
-// Flags in an item's kind byte. Each indicates that optional fields follow that byte.
+// An item is encoded as follows. The parts in brackets are optional.
+//
+//	[itemUpdate, options]  kind byte  [Route]  [Of]  [TTL]  [Version, Deadline]  the fields that its kind uses
+//
+// The kind byte has the ItemKind in its low four bits, and these flags in the high four. Each flag announces an optional part.
 const (
 	itemOf    = 0x80 // Of
 	itemTTL   = 0x40 // TTL
@@ -130,7 +139,8 @@ const (
 	itemFlags = itemOf | itemTTL | itemMoved | itemRoute
 )
 
-// itemUpdate precedes a SetKey that depends on the key's present state. The next byte is twice its Counter, plus 1 for KeepDeadline.
+// itemUpdate precedes a SetKey that depends on the key's present state. The options byte after it has KeepDeadline in its lowest
+// bit, and Counter in the others.
 // Older programs take it for an unknown kind, so they refuse the item instead of applying a plain SetKey.
 const itemUpdate = 0x0f
 

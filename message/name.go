@@ -5,9 +5,22 @@ import (
 	"strings"
 )
 
-// The directory has an index of all names, but an allocation's company decides whether its name is valid. The company gives each
-// use of a name a tag, a number that it never reuses. A tag is pending until the directory has accepted the name, then live, and
-// it ends when the name is removed or the allocation is freed. Format 5 had no tags. Section 23, in doc_names.go, has the protocol.
+// This file has the types and constants of the protocol for names. Section 23, in doc_names.go, specifies it.
+//
+// A name must be unique in the cluster, and must vanish when its allocation is freed. So it is stored in two places:
+//
+//   - The allocation's company stores the name with a tag, a number that it never reuses. The company decides whether the name
+//     is valid. The operation TAG changes its tags, and TAGS queries them.
+//   - The directory has the index of all names, with an entry (a Name) for each. The operation NAME changes the index.
+//
+// A tag is pending until the directory has accepted its entry, then live, and it ends when the name is removed or the allocation
+// is freed. An entry counts only while its tag is live, and is purged some time after that. For example:
+//
+//	name an allocation   TagIssue (pending) ─▶ NameClaim ─▶ TagDecide (live)
+//	remove the name      NameSelect ─▶ TagEnd (ended) ─▶ NamePurge
+//	after a free         the tag has ended ─▶ NameSync ─▶ TagForget
+//
+// Format 5 had no tags. To adopt an entry from that format is to give it one.
 
 // Name binds a name to a heap address. A name has one address, and an address has at most one name.
 type Name struct {
@@ -30,9 +43,9 @@ const (
 	NameLoad   = 7 // add the entries of a NameReport, after a restore or a recovery
 )
 
-// KnowsIndex is the Size of a NameSet, KEEP or RESTORE whose sender knows that Directory.Names may list only some of the names.
-// Older clients send 0. It equals KnowsSlots, a like flag for the slots of tables, because a KEEP or RESTORE declares both with
-// one Size.
+// KnowsIndex is a flag in the Size of a NameSet, KEEP or RESTORE. It says that the sender knows that Directory.Names may list
+// only some of the names. Older clients send 0. KnowsSlots is a similar flag, about the slots of tables. The two are equal,
+// because a KEEP or RESTORE declares both with one Size.
 const KnowsIndex = KnowsSlots
 
 // NameReport is what a company's leader tells the directory about its names: the data of NameSync and NameLoad.
@@ -48,9 +61,9 @@ type NameReport struct {
 // the company had issued. The directory refuses other claims, so a delayed NameClaim cannot bring back an entry that was purged.
 // It is unrelated to [Directory.Fence].
 type TagFence struct {
-	Index   uint64   `json:"index"` // of the company's last log entry
-	Last    uint64   `json:"last"`
-	Pending []uint64 `json:"pending,omitempty"`
+	Index   uint64   `json:"index"`             // of the company's last log entry
+	Last    uint64   `json:"last"`              // the last tag that the company had issued by then
+	Pending []uint64 `json:"pending,omitempty"` // the tags that were pending then
 }
 
 // The steps of TAG, in its Value.
@@ -132,7 +145,7 @@ func FreedBy(items []byte) (freed []Addr) {
 }
 
 const (
-	MaxNames = 1 << 20 // in a cluster, from format 6 on
+	MaxNames = 1 << 20 // the maximum number of names in a cluster, from format 6 on
 	// MaxListedNames is the maximum length of Directory.Names, which every node and client copies. In format 5, it limits all
 	// names.
 	MaxListedNames = 1024

@@ -441,11 +441,13 @@ type Job struct {
 	Generation uint64 `json:"generation,omitempty"`
 }
 
-// Move describes a membership change of a company. Its meaning depends on the operation:
+// Move describes a membership change of a company. From and Replica are replica IDs. The meaning depends on the operation:
 //
-// MOVE starts a change: a new replica on Node joins, to replace replica From. If From is 0, no replica leaves, and if Node is
-// NoNode, none joins. If From is itself a learner, Node is NoNode: that attempt is abandoned, and another replica may join once
-// From has been removed.
+// MOVE starts a change:
+//   - With a Node and a From, a new replica on Node joins, to replace replica From.
+//   - If From is 0, a replica joins and none leaves.
+//   - If Node is NoNode, From leaves and none joins. If From is itself a learner, this abandons its attempt to join, and another
+//     replica may join once From has been removed.
 //
 // REPLACE completes a change: the replica on Node is now a voter, and the one that it replaces leaves. If Node is NoNode, Replica
 // has left without a replacement.
@@ -517,7 +519,8 @@ type Directory struct {
 	Master *NodeID `json:"master,omitempty"`
 	// Raised is the format that the last UPGRADE set, or 0 if the format is still Settings.Version.
 	Raised int `json:"raised,omitempty"`
-	// Widened counts the WIDEN entries. In a packed cluster, Widened+1 of the companies with the same owners take new data.
+	// Widened counts the WIDEN entries of the directory's log. In a packed cluster (Settings.Packed), only the first Widened+1
+	// of the companies with the same owners take new data.
 	Widened int `json:"widened,omitempty"`
 	// Replicas and RegisterReplicas are the targets that the last REPLICAS set, or 0 if those of Settings still apply.
 	Replicas         int `json:"replicas,omitempty"`

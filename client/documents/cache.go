@@ -15,9 +15,19 @@ import (
 // This file changes the cached documents of a namespace with a custom pager. A write ends with Swap if the pager accepts it, and
 // with Abandon if it does not.
 //
-// All attempts at a write under an idempotency key use the same request numbers, and the company answers each number with its
-// first reply. Swap and Abandon race in that way: whichever the company gets first decides the outcome, and the other one
-// receives its stored reply. The position of the failed check in that reply says what happened (checkRev, checkAbandoned).
+// The problem is that a write may be attempted several times, even by two brokers at once, and the pager may accept one attempt
+// and refuse another. All attempts must still have the same outcome.
+//
+// So all attempts under one idempotency key use the same request numbers, and the company answers each number with its first
+// reply. Swap and Abandon both send a CHANGE. Whichever the company gets first decides the outcome, and the other one receives
+// the stored reply to the first. That reply has the position of the check that failed, which tells the receiver what happened:
+//
+//	failed check         the request that came first was
+//	none (0)             a Swap, which was applied
+//	1, 2 (checkRev)      a Swap or an Abandon that found the marker or the document changed; nothing is decided yet
+//	3 (checkAbandoned)   an Abandon, so the write is refused for good
+//
+// The reason for a refusal is stored separately, in the directory (RecordRefusal).
 
 // CachedDocument is a document in a namespace with a custom pager, as the broker and the pager's pushes see it: they change it
 // without asking the pager. Under an idempotency key, all attempts together change it at most once.
@@ -35,7 +45,7 @@ func OpenCached(st *kv.Store, d *message.Directory, namespace, id string) (*Cach
 	if err != nil || !s.Pager.IsCustom() {
 		return nil, paging.NotCustom(namespace)
 	}
-	x, err := locate(s, namespace+"/"+id, id)
+	x, err := locate(s, namespace+"/"+id, id) // the document's full name, and its ID
 	return &CachedDocument{store: st, at: x}, err
 }
 
@@ -61,7 +71,7 @@ func (d *CachedDocument) Check(c paging.Cached, kind paging.Kind, ifVersion uint
 }
 
 // Swap stores next, or removes the document if next is nil, unless it has changed since was. It returns the document's version,
-// which stays the same if the bytes do.
+// which stays the same if the bytes do. If swapped is false and there is no error, the document has changed since was.
 func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byte) (rev uint64, swapped bool, err error) {
 	var change []message.Item
 	switch {
@@ -80,7 +90,8 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 		if err != nil {
 			return 0, false, err
 		}
-		if change == nil && !d.store.MayRepeat(ctx) { // no retry needs a stored reply, so a read will do
+		// With nothing to store, and no other attempt that needs a stored reply, a read is enough to check the version.
+		if change == nil && !d.store.MayRepeat(ctx) {
 			now, err := d.Read(ctx)
 			return was.Rev, err == nil && now.Rev == was.Rev, err
 		}
@@ -104,13 +115,14 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 				return 0, false, err
 			}
 		}
-		// The marker has changed, or the refusal was outdated. Try again in the company that answered, whose marker has its own
-		// version.
+		// The marker has changed (check 1), or the document is still at was.Rev although a stored reply said otherwise. Try
+		// again in the company that answered, because each company's marker has its own version.
 		company = reply.Company
 	}
 }
 
-// refusalLabel names the directory's record of a refusal. The company's stored reply to Abandon has no space for a reason.
+// refusalLabel is the label under which the directory pins a refusal: it stores the first reason that any attempt gives, and
+// returns it to all others. The company's stored reply to Abandon has no space for a reason.
 const refusalLabel = "refusal"
 
 // CachedRefusal is the reason why a write to a CachedDocument was refused.
@@ -121,7 +133,9 @@ func (d *CachedDocument) RecordRefusal(ctx context.Context, why paging.Refusal) 
 	if err := scope.Refuse(ctx); err != nil {
 		return why, err
 	}
-	if _, err := idempotency.ConfirmCanPin(ctx, d.store); err != nil { // learns of an upgrade that allows Pin to store the reason
+	// Older data formats cannot pin. ConfirmCanPin reads the current directory if the cached one has such a format, so that Pin
+	// knows of a recent upgrade. If the format really is too old, Pin stores nothing, and returns this reason.
+	if _, err := idempotency.ConfirmCanPin(ctx, d.store); err != nil {
 		return why, err
 	}
 	return idempotency.Pin(ctx, d.store, refusalLabel, func() (paging.Refusal, error) { return why, nil })
@@ -147,8 +161,9 @@ func (d *CachedDocument) Abandon(ctx context.Context) (rev uint64, applied bool,
 			return 0, false, err
 		}
 
-		// The first two checks hold if the document is unchanged. They only move the third to the position checkAbandoned. That
-		// one always fails, and the company stores the refusal for all other attempts.
+		// Send a CHANGE that is sure to be refused, so that the company stores the refusal for all other attempts. It must fail
+		// at check 3, which no Swap has. The first two checks only fill the positions before it, and hold if the document is
+		// unchanged.
 		holds, fails := d.hasRev(now.Rev), d.hasRev(now.Rev+1)
 		reply, failedCheck, err := d.store.ChangeGuarded(ctx, d.at.Schema, d.at.key, holds, holds, fails)
 		switch {

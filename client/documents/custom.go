@@ -13,9 +13,13 @@ import (
 	"dmalloc/message"
 )
 
-// This file sends the reads and writes of a namespace with a custom pager to the broker.
+// This file sends the reads and writes of a namespace with a custom pager to the broker. In such a namespace, the cluster is a
+// cache in front of the pager. A read needs the broker only if the document is not cached (loadThrough). A write always does,
+// because the pager must accept it (write, submit). The "paged" functions are those that take this route.
+//
+// To pin a result is to store it in the directory under the request's idempotency key, where a retry finds it.
 
-// maxPinnedReport is the size up to which the report of an edit is stored for retries.
+// maxPinnedReport is the size up to which the report of an edit is pinned.
 const maxPinnedReport = 16 << 10
 
 func (cf *changeFeed) broker() broker.Client {
@@ -25,7 +29,9 @@ func (cf *changeFeed) broker() broker.Client {
 // loadThrough reads a document. If its namespace has a custom pager and the document is not cached, it first has the pager supply
 // it. The *document.Stored is nil if the document does not exist.
 func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Value, *document.Stored, error) {
-	plain := scope.Without(ctx) // a transaction must not record the miss, or the pager's answer would conflict with it
+	// plain is ctx without its transaction. A transaction must not record that the document was missing, because it would then
+	// conflict with the pager's answer, which stores the document.
+	plain := scope.Without(ctx)
 
 	// This is a loop because the pager can evict the document between its answer and the next read.
 	pagerMayHaveIt := x.Pager.IsCustom() && kv.SnapshotOf(ctx) == nil
@@ -61,8 +67,8 @@ func (dc *DocumentClient) write(
 				return kv.ErrSnapshot
 			}
 			if x.Pager.IsCustom() && !dc.store.InTx(ctx) {
-				// Call paged outside withDocument. That may call this function again after a refusal, which the pager would take
-				// for a new write.
+				// Call paged outside withDocument, which may run this callback again after a refusal. The pager would take the
+				// second call for a new write.
 				custom = x
 				return nil
 			}
@@ -114,7 +120,8 @@ func (dc *DocumentClient) editPaged(ctx context.Context, x *location, asked *doc
 	}
 
 	done, err := parseEditReport(out.Rev, out.Report, e)
-	// The report describes the edit before the pager changed it, so take these from the final result.
+	// The pager may have altered the edit's result. The report describes the document before that, so take these fields from the
+	// broker's reply.
 	done.Hash = out.Hash
 	done.Repeated = out.Repeated
 	return done, err
@@ -143,8 +150,9 @@ func (dc *DocumentClient) submit(
 		Body:      body,
 	}
 
-	// Under an idempotency key, an earlier attempt may have stored the outcome.
-	st := idempotency.Subkey(dc.store, "pager") // has its own client ID under a key; otherwise it is dc.store
+	// Under an idempotency key, an earlier attempt may have pinned the outcome. st uses a key that is derived from the caller's,
+	// and whose ID identifies the write to every broker. If the caller has no key, st is dc.store.
+	st := idempotency.Subkey(dc.store, "pager")
 	keyed := st.Key() != nil
 	q.First = !keyed // without a key, q.ID is new, so no broker can have seen it
 	found := false
@@ -154,6 +162,7 @@ func (dc *DocumentClient) submit(
 		out.Repeated = found && err == nil
 	}
 
+	// Otherwise ask the broker. PinResult always calls the function, so reply is set, even after an error.
 	if !found && err == nil {
 		var reply *paging.Reply
 		out, err = idempotency.PinResult(ctx, st, func() (pinned submitted, err error) {

@@ -27,30 +27,39 @@ const (
 // changeFeed is the I/O side of a client's document watches. The state machine watch.Board decides what to read and what to
 // report; changeFeed sends the requests and runs the timers.
 //
-//	poller, one per company ─▶ FEED to one owner after another ─▶ Board ─▶ DocumentWatch.Next
-//	   └─ reads and revalidations ─▶ GET, REFRESH to the leader ────┘
+// A company's feed says only which documents have changed, so a change reaches a watcher in three steps:
+//
+//  1. The company's poller long-polls the feed (FEED), and passes the changed keys to the Board (poller.run).
+//  2. The Board asks for the documents whose cached copies (watch.Copy) are out of date. The poller reads them from the leader,
+//     one with GET or many with REFRESH, and passes them to the Board (startRequests, poller.read).
+//  3. The Board now has events for some watchers. They are woken, and fetch the events with DocumentWatch.Next.
+//
+// When a feed begins or has a gap, any copy may be out of date. In step 2, the Board then asks for revalidations, which it calls
+// checks: a REFRESH that compares versions, and returns no values (poller.revalidate).
 //
 // A company has two feeds. Any owner serves the one for documents in the log. Only the leader serves the one for live documents,
-// whose ID is the company's with liveFeedFlag. The Board treats each feed as a company of its own.
+// whose ID is the company's with liveFeedFlag. The Board treats each feed as a company of its own, so the company IDs that it
+// takes and returns are really feed IDs.
 //
-// A namespace's fingerprint changes when its watches must be set up again, as after it was recreated. After each poll,
-// rebindNamespaces compares the fingerprints with the directory.
+// A watch is bound to its documents' keys and feeds, which change if, for example, the namespace is recreated. A namespace's
+// fingerprint (namespaceFingerprint) changes in those cases. After each poll, rebindNamespaces compares the fingerprints with
+// the directory.
 //
 // While there are no watchers, changeFeed has no goroutines and sends nothing.
 type changeFeed struct {
 	store  *kv.Store
 	cfg    Config
-	source feed.Source
+	source feed.Source // sends the long polls, to one owner after another
 
 	mu               sync.Mutex // guards the fields below
 	board            watch.Board
 	watchers         map[*watch.Watcher]bool
-	pollers          map[message.CompanyID]*poller
-	stopping         []context.Context  // one for each canceled poller or session; it ends with their goroutines
-	checkedDirectory *message.Directory // the last directory that was compared with namespaces
-	namespaces       map[string]string  // the fingerprint of each namespace that is or was watched, by name
-	pagers           pagerNotifier      // tells the pagers when a document gets its first watcher or loses its last
-	custom           customWatches      // one of those pagers: it has the sessions with the broker
+	pollers          map[message.CompanyID]*poller // by feed ID
+	stopping         []context.Context             // one for each canceled poller or session; it ends with their goroutines
+	checkedDirectory *message.Directory            // the last directory that was compared with namespaces
+	namespaces       map[string]string             // the fingerprint of each namespace that is or was watched, by name
+	pagers           pagerNotifier                 // tells the pagers when a document gets its first watcher or loses its last
+	custom           customWatches                 // one of those pagers: it has the sessions with the broker
 }
 
 // poller long-polls the feed of one company that has watched documents.
@@ -59,13 +68,13 @@ type poller struct {
 	id               message.CompanyID // with liveFeedFlag for the feed of live documents
 	ctx              context.Context
 	cancel           context.CancelFunc
-	tasks            sync.WaitGroup
-	term             atomic.Uint64 // for a live feed, the term of the leader that last reported changes
-	unreachableTimer *time.Timer   // fires when no owner has replied for feed.UnreachableTimeout
-	readsInFlight    int           // guarded by changeFeed.mu, like the fields below
-	checking         bool          // a revalidation is in flight
-	seekKeys         [][]byte      // keys of mirrored documents that the leader should fetch; mirrorPager adds them
-	lastReply        time.Time
+	tasks            sync.WaitGroup // the goroutine of run, and those of the requests in flight
+	term             atomic.Uint64  // for a live feed, the term of the leader that last reported changes
+	unreachableTimer *time.Timer    // fires when no owner has replied for feed.UnreachableTimeout
+	readsInFlight    int            // guarded by changeFeed.mu, like the fields below
+	checking         bool           // a revalidation is in flight
+	seekKeys         [][]byte       // keys of mirrored documents that the leader should fetch; mirrorPager adds them
+	lastReply        time.Time      // when an owner last answered a poll
 }
 
 func newChangeFeed(st *kv.Store, cfg Config) *changeFeed {
@@ -121,8 +130,8 @@ func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces 
 	cf.dispatch()
 }
 
-// recordAck records the version that an edit of a live document was acknowledged with. The leader may die before its feed reports
-// that version.
+// recordAck tells the Board the version with which an edit of a live document was acknowledged. The feed alone is not enough,
+// because the leader may die before its feed reports that version.
 func (cf *changeFeed) recordAck(x *location, rev uint64) {
 	cf.mu.Lock()
 	defer cf.mu.Unlock()
@@ -230,7 +239,7 @@ func (cf *changeFeed) startRequests() {
 func wake(all []*DocumentWatch) {
 	for _, w := range all {
 		w.pending.Store(true)
-		w.Wake()
+		w.Wake() // signals the channel DocumentWatch.News
 	}
 }
 
@@ -239,7 +248,7 @@ func (cf *changeFeed) woken() []*DocumentWatch {
 	watchers := cf.board.Woken()
 	all := make([]*DocumentWatch, len(watchers))
 	for i, w := range watchers {
-		all[i] = w.Wake.(*DocumentWatch) // OpenDocuments has stored the watch in this field
+		all[i] = w.Wake.(*DocumentWatch) // this Wake is not the method, but a back pointer that OpenDocuments has set
 	}
 	return all
 }
@@ -339,7 +348,7 @@ func namespaceFingerprint(s *kv.Schema) string {
 	return s.ID
 }
 
-// read fetches documents and passes them to the Board.
+// read fetches documents and passes them to the Board. The slices all, got and index are parallel.
 func (p *poller) read(all []*watch.Copy) {
 	got := make([]*watch.State, len(all)) // nil for a document that was not read
 	index := make([]uint64, len(all))     // the log index at which each was read
@@ -362,6 +371,7 @@ func (p *poller) read(all []*watch.Copy) {
 	p.updateBoard(func(b *watch.Board) {
 		p.readsInFlight--
 		for i, c := range all {
+			// The first matching case applies. A move is reported only if all has a single document.
 			switch {
 			case c.Company != p.id: // the document has moved to another feed
 			case moved.to != 0: // only readOne reports a move
@@ -380,9 +390,9 @@ func (p *poller) read(all []*watch.Copy) {
 	})
 }
 
-// neededIndex returns the log index that the reply to a new request must have reached to be of use. While a company moves a slot
-// or is being restored, it keeps answering as of an older index. The caller then pauses, because asking again at once would
-// spin.
+// neededIndex returns the log index that a read must reflect to bring all these copies up to date. A reply from an earlier index
+// is outdated, and the Board asks again. A company keeps giving such replies while it moves a slot or is being restored, so the
+// caller pauses after one, or it would spin.
 func (p *poller) neededIndex(all []*watch.Copy) (index uint64) {
 	p.feed.mu.Lock()
 	defer p.feed.mu.Unlock()
@@ -417,7 +427,7 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 		return nil, 0, movedError{a.Company}
 	case !p.matchesFeed(a):
 		return nil, 0, errStaleFeed
-	case a.GetReply().Version == 0: // the document does not exist
+	case a.GetReply().Version == 0: // the document does not exist; Newest is at least any version that it has had
 		return watch.Missing(a.Index, a.GetReply().Newest), a.Index, nil
 	}
 	s, err = watch.Read(a.GetReply().Version, a.Data)

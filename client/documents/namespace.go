@@ -32,7 +32,13 @@ func defineNamespace(ctx context.Context, st *kv.Store, name string, p message.P
 }
 
 // makeNamespace defines the namespace in the directory, and updates its markers. A marker is a key in each company that makes the
-// company refuse direct writes; slots.HasMarkers says which pagers have them.
+// company refuse direct writes. A namespace must have markers if its pager is readonly or custom (slots.HasMarkers), and must
+// have none otherwise. The directory and the companies cannot be changed atomically, so there are three steps:
+//
+//  1. If the new pager has no markers, remove those of the old one (ClearReadOnly).
+//  2. Store the new pager in the directory. If that is refused, put the old markers back.
+//  3. If the new pager has markers, set them (SetReadOnly). Otherwise remove any that have come back since step 1
+//     (FinishSwitch).
 func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pager) (message.Table, error) {
 	if !message.IsName(name) {
 		return message.Table{}, message.Errorf(message.InvalidArgument,
@@ -51,8 +57,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		return message.Table{}, err
 	}
 
-	// If the new pager has no markers, remove those of the old one. That comes before the change of the directory, so that the
-	// request can be repeated after a failure.
+	// Step 1 comes before the change of the directory, so that the request can be repeated after a failure.
 	before := st.Directory()
 	if !slots.HasMarkers(&p) && !st.InTx(ctx) {
 		if err := changeMarkers(ctx, st, name, ifMarked, st.ClearReadOnly); err != nil {
@@ -60,7 +65,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		}
 	}
 
-	// Define the namespace, as a table whose values are documents.
+	// Step 2: define the namespace, as a table whose values are documents. old is nil if the namespace is new.
 	old := st.Directory().Table(name)
 	table := message.Table{
 		Name:  name,
@@ -85,9 +90,9 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		rpc.PublishDirectory(ctx, st)
 	}
 
-	// Finally set the markers if the new pager has them, and otherwise make sure that none is left.
-	// The markers that were removed above may be back: after a restore, or because the nodes assumed that a slow client had died.
-	mayBeMarked := wasMarked || st.Directory().Generations() != before.Generations() // they grow with a restore or recovery
+	// Step 3. The markers that step 1 has removed may be back: after a restore, or because the nodes assumed that this client
+	// had died, and made the markers agree with the old pager. The sum Generations grows with each restore or recovery.
+	mayBeMarked := wasMarked || st.Directory().Generations() != before.Generations()
 	if err == nil && slots.HasMarkers(&p) {
 		err = changeMarkers(ctx, st, name, ifMarked, st.SetReadOnly)
 	} else if err == nil && mayBeMarked {
@@ -119,7 +124,8 @@ const (
 	ifUnmarked = false
 )
 
-// changeMarkers calls change if the namespace exists, and its current pager meets the condition marked.
+// changeMarkers calls change if the namespace exists, and its current pager meets the condition marked (ifMarked or
+// ifUnmarked). Otherwise it does nothing.
 func changeMarkers(
 	ctx context.Context, st *kv.Store, name string, marked bool, change func(context.Context, *kv.Schema) error,
 ) error {

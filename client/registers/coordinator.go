@@ -18,16 +18,22 @@ import (
 	"dmalloc/message"
 )
 
-// coordinator runs one operation on an unsigned register. It sends the requests of a registers.Operation, hedges them, and
-// resends those that may have been lost.
+// coordinator runs one operation on an unsigned register. The state machine op says which requests each round needs, and when a
+// quorum has replied. The coordinator sends those requests, and deals with time and failures.
 //
-//	queries   go to one quorum, healthy replicas first; to the rest after the hedge delay, or when one fails
-//	puts      go to all replicas at once, because each should store the value
+// Puts go to all replicas at once, because each should store the value. Queries at first go to only one quorum, healthy replicas
+// first, and the others are deferred. The choice of replicas affects only latency, never what counts as a quorum. These events
+// can follow:
 //
-// The choice of replicas affects only latency, never what counts as a quorum.
+//	a replica replies Done      op takes the reply, and may begin a new round (step)
+//	a replica fails             the deferred queries are sent (handleReply)
+//	a replica replies Busy      its request is repeated after a backoff (backOff)
+//	a replica replies Stale     the side with the older configuration gets the newer one (handleStale)
+//	hedgeAt passes              the deferred queries are sent (run)
+//	resendAt passes             all unanswered requests are repeated (run)
 //
-// The caller's goroutine owns the coordinator and is woken once per round: replies wait in the mailbox until there are
-// enough to finish the round.
+// The caller's goroutine owns the coordinator and is woken once per round: replies wait in the mailbox until there are enough to
+// finish the round. When a single request is to be repeated, errRetry arrives through the mailbox in place of a reply.
 type coordinator struct {
 	rc       RegisterClient
 	id       message.RegisterID
@@ -35,28 +41,30 @@ type coordinator struct {
 	op       *registers.Operation
 	place    *ring.Placement // the replicas of each shard, in the configuration that op uses
 	writeAll bool            // a put needs all replicas, not a majority
-	begin    time.Time
-	trace    func(rpc.Event)
+	begin    time.Time       // when the operation began
+	trace    func(rpc.Event) // nil unless the caller traces its requests
 
 	mailbox                      // has the field wake, which signals that replies are waiting
 	requests []*request          // all that this coordinator has allocated, for reuse
 	m        message.Message     // reused for every request; the Transport does not retain it
 	order    ranking             // the replicas in the order of asking, and the expected time of a round (quorumRTT)
-	values   []message.Member    // replicas that a read asks for a value of any size
+	values   []message.Member    // the replicas that a read asks for a value of any size; the others omit a large one
 	deferred []registers.Request // requests of the current round that wait for the hedge
 
-	timer      *time.Timer
-	roundStart time.Time // when the current round began
-	hedgeAt    time.Time // when the deferred requests are sent; zero once they have been
-	resendAt   time.Time // when unanswered requests are sent again
+	timer      *time.Timer // fires at hedgeAt or resendAt, whichever is first
+	roundStart time.Time   // when the current round began
+	hedgeAt    time.Time   // when the deferred requests are sent; zero once they have been
+	resendAt   time.Time   // when unanswered requests are sent again
 
-	// These are rarely needed, and nil until they are.
-	// busy counts each replica's consecutive Busy replies. The count is positive while a backoff timer runs for that replica, and
-	// negated once the timer has fired.
+	// The remaining fields are rarely needed, and nil until they are.
+
+	// busy holds two facts about each replica. The magnitude counts its consecutive Busy replies. The sign is positive while a
+	// backoff timer runs for it, and negative once that has fired. So three refusals give 1, -1, 2, -2, 3. Done deletes the
+	// entry.
 	busy         map[message.Member]int
 	configSent   map[message.NodeID]bool  // nodes that were sent this client's configuration since the last resend
 	failed       map[message.NodeID]error // nodes that have failed since the last resend
-	permanentErr error                    // a refusal that retrying cannot fix
+	permanentErr error                    // a replica's refusal that retrying cannot fix; reported only if no quorum is reached
 }
 
 // newCoordinator returns a coordinator for one operation, from the pool if possible. The caller must call close.
@@ -113,7 +121,8 @@ func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 		}
 		if got, ok := r.nextReply(); ok {
 			if got.err == nil {
-				// Conflict means that a read-only client's write-back was refused. Read then starts a new operation.
+				// Conflict means that a read-only client's write-back was refused. The function Read then starts a new
+				// operation.
 				final := got.a.Status == message.Forbidden || got.a.Status == message.Conflict
 				if final {
 					return got.a.Err() // resending cannot help
@@ -171,7 +180,7 @@ func (r *coordinator) resetTimer(now time.Time) {
 // handleReply processes one reply and sends the requests that follow from it.
 func (r *coordinator) handleReply(got reply) {
 	next, newRound := r.step(got)
-	now := got.at
+	now := got.at // when the reply arrived
 	if newRound || r.op.Done() {
 		now = time.Now()
 		r.rc.shared.observeRound(now.Sub(r.roundStart))
@@ -225,7 +234,7 @@ func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) 
 		return nil, false
 	}
 
-	before, _ := r.op.Phase()
+	before, _ := r.op.Phase() // the ID of the current round
 	next = r.op.Step(registers.Reply{
 		From:     q.To,
 		ID:       q.ID,
@@ -318,7 +327,7 @@ func (r *coordinator) backOff(q registers.Request) {
 		r.busy = map[message.Member]int{}
 	}
 	r.busy[q.To] = refusals
-	interval := busyBackoff.Delay(refusals - 1)
+	interval := busyBackoff.Delay(refusals - 1) // the mean; the actual delay is between a half and one and a half times that
 	req := r.allocRequest(q)
 	// When the timer fires, it puts errRetry into the mailbox as if that were the reply to req.
 	req.backoff = time.AfterFunc(interval/2+rand.N(interval), func() { req.Done(0, nil, errRetry) })
@@ -335,7 +344,7 @@ func (r *coordinator) send(all []registers.Request, now time.Time) {
 	if len(all) == 0 {
 		return
 	}
-	r.deferred = all[:0] // filtering in place is safe: sendRequest copies q
+	r.deferred = all[:0] // reuses the array of all, which is safe because sendRequest copies q
 	for _, q := range all {
 		if q.Kind == registers.Put || r.order.inFirstQuorum(q.To, r.writeAll) {
 			r.sendRequest(q, now)

@@ -60,7 +60,7 @@ func (r *coordinator) rank(now time.Time) {
 			order.timeouts = append(order.timeouts, timeout)
 			nearest = min(nearest, timeout)
 		}
-		for _, m := range g {
+		for _, m := range g { // a replica is far if it takes more than twice as long as the nearest, plus farThreshold
 			order.ranks = append(order.ranks, r.rankOf(m.Node, now, 2*nearest+farThreshold))
 		}
 

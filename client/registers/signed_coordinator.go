@@ -18,8 +18,14 @@ import (
 // refusalBackoff is the wait before a round is resent after a refusal.
 var refusalBackoff = backoff.Exponential{First: 5 * time.Millisecond, Max: maxResendInterval}
 
-// signedCoordinator runs one operation on a signed register. Each round goes to all replicas, because any of them may lie. A
-// refusal is not signed, so it only makes the coordinator refresh the directory and resend sooner.
+// signedCoordinator runs one operation on a signed register. Each round goes to all replicas, because any of them may lie. One
+// timer repeats the round for the replicas that have not given a valid reply:
+//
+//   - If they are merely silent, it fires after backoff, but no sooner than minResendInterval.
+//   - If one has refused, it fires after backoff alone, which starts at a few milliseconds. This is an early retry.
+//
+// A refusal is not signed, so it proves nothing and never ends the operation. It may mean that the client's directory is out of
+// date, so resend looks for a newer one.
 type signedCoordinator struct {
 	rc         RegisterClient
 	op         *signed.Operation
@@ -28,15 +34,16 @@ type signedCoordinator struct {
 	roundStart time.Time // when the current round began
 	trace      func(rpc.Event)
 
-	replies    chan signedReply // a reply that does not fit is dropped, and its request resent
-	cancels    []func()         // of the requests that have been sent, oldest first
-	timer      *time.Timer
-	backoff    time.Duration                       // the wait before a resend; at least minResendInterval unless refused
+	replies    chan signedReply                    // a reply that does not fit is dropped, and its request resent
+	cancels    []func()                            // of the requests that have been sent, oldest first
+	timer      *time.Timer                         // fires when the round is to be resent
+	backoff    time.Duration                       // see above; newRound resets it, and each resend increases it
 	earlyRetry bool                                // a refusal has shortened the timer to backoff; handleReply sets it, and send clears it
 	refused    map[message.NodeID]message.Code     // refusals since the round was last sent, which resend counts
 	refusals   map[message.NodeID]*message.Message // each node's last refusal in the whole round, for the error text
 }
 
+// signedReply is a replica's reply a. round is the value of op.Rounds when its request was sent.
 type signedReply struct {
 	from  message.NodeID
 	round int
@@ -127,7 +134,7 @@ func (r *signedCoordinator) send() {
 	clear(r.refused)
 	r.earlyRetry = false
 	r.timer.Reset(max(r.backoff, minResendInterval))
-	r.cancelOldest(maxInFlight * signed.MaxReplicas) // bounds the requests that silent replicas leave open
+	r.cancelOldest(maxInFlight * signed.MaxReplicas) // silent replicas leave requests open; keep about maxInFlight for each
 
 	template := r.op.Request().Message()
 	round := r.op.Rounds()                  // the number of rounds so far identifies the current one
@@ -188,7 +195,7 @@ func (r *signedCoordinator) handleReply(got signedReply) {
 // long wait.
 func (r *signedCoordinator) resend(ctx context.Context) error {
 	rc := r.rc
-	rejections := 0
+	rejections := 0 // the refusals other than Busy
 	for _, code := range r.refused {
 		if code != message.Busy {
 			rejections++

@@ -42,8 +42,8 @@ func MeasureDisk(dir string) *Disk {
 		d.Err = short(err)
 		return d
 	}
-	// If the file system does not report its size, both figures stay 0, and the check of space is skipped.
 
+	// If the file system does not report its size, both figures stay 0, and the check of space is skipped.
 	var s unix.Statfs_t
 	if err := unix.Statfs(at, &s); err == nil {
 		d.Free, d.Total = platform.DiskSpace(&s)

@@ -13,12 +13,20 @@ import (
 // Outgoing changes are sent as edits, one at a time. Incoming changes arrive through a watch: the device polls an owner's change
 // feed and passes the rows to a watch.Board. The Board does no I/O. It produces the events for the copy, and tells the device
 // when to read the whole document or to check its version.
+//
+// Two loops run independently:
+//
+//	outgoing   step ─▶ change ─▶ send ─▶ answered
+//	incoming   poll ─▶ drive ─▶ read or check ─▶ drive ─▶ onEvent ─▶ updateCopy
+//
+// "The copy" is the field copy, which has the user's unsent changes. The Board has a separate record of the document
+// (watch.Copy), which only caches what the cluster has.
 type device struct {
-	doc      *sharedDoc
+	doc      *sharedDoc // the workload, which records what the log has really done to the document
 	name     string
-	interval int64 // the average time between two steps
-	s        *session
-	copy     localCopy
+	interval int64                     // the average time between two steps
+	s        *session                  // replaced at each restart
+	copy     localCopy                 // immutable: its methods return the new copy
 	saved    localCopy                 // the copy on disk, which survives a crash
 	reported map[string][]document.Met // the conflicts that replies have reported, by edit ID
 
@@ -134,7 +142,7 @@ func (v *device) change() {
 	// Insert, delete or move an entry, set the link to the next document, or change an entry's content. An empty document always
 	// gets an insert.
 	switch roll := w.rng.IntN(12); {
-	case n == 0, roll < 4 && n < maxEntries:
+	case n == 0, roll < 4 && n < maxEntries: // in a full document, these rolls delete instead
 		next = next.InsertAt(at, e)
 	case roll < 6:
 		next = next.Delete(next.Entries[at%n].ID)

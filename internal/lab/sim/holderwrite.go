@@ -8,6 +8,15 @@ import (
 // This file is the write path of a lease holder (see holder.go). With write-back caching, the holder absorbs a write: it stores
 // the write in its cache, and flushes it to the log later. Otherwise it writes through: the write goes to the log first, with
 // the lease's token, and the cache is updated afterwards.
+//
+// In both cases, m is the client's WRITE of the 8-byte cell x, and the callback end gets the reply. A write-through has four
+// steps:
+//
+//  1. holder.begin announces the write to the cache, which hides its page from readers. The cache returns a cache.Write, which
+//     stands for the write in flight, and the dirty ranges (pieces): absorbed writes that must reach the log first.
+//  2. holder.flush writes those back.
+//  3. The holder forwards the write to the company.
+//  4. holder.end, which is unrelated to the callback, tells the cache the outcome, so that it can serve the page again.
 
 // absorb caches a write if possible, and otherwise writes it through to the log. If the cache does not take the write at first,
 // absorb loads the cell's page into the cache (fill) and tries once more.
@@ -42,8 +51,8 @@ func (h *holder) tryToCache(x *cell, m *message.Message, end func(*message.Messa
 		return true
 	}
 
-	// The cache took the write, but requires it to reach the log before it is acknowledged. If the flush fails, the outcome is
-	// unknown, so the holder sends no reply.
+	// The cache took the write, but the lease has expired meanwhile (cache.Late), so the write must reach the log before it is
+	// acknowledged. If the flush fails, the outcome is unknown, so the holder sends no reply.
 	h.flush(h.cache.Flush(x.at, 8), func(all bool) {
 		if all {
 			end(writeAnswer(m))
@@ -76,7 +85,7 @@ func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Mes
 				return
 			}
 
-			before := h.maxIndex[x.company] // the highest log index seen so far; see end
+			before := h.maxIndex[x.company] // the highest log index seen so far; see holder.end
 			q := *m
 			q.Token = u.Token
 			if h.n.w.cfg.planted == readUnderWrite {
@@ -100,7 +109,7 @@ func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Mes
 }
 
 // begin starts a write in the cache, and passes the results of cache.Begin to then. While the cache tells it to wait, it
-// retries, up to 20 times.
+// retries, up to 20 times. try counts those retries, and starts at 0.
 func (h *holder) begin(m *message.Message, try int, then func(*cache.Write, []cache.DirtyRange)) {
 	u, pieces, wait := h.cache.Begin(m.Address, 8, h.clock())
 	if wait && try < 20 {
@@ -149,7 +158,7 @@ func (h *holder) flush(pieces []cache.DirtyRange, end func(all bool)) {
 		return
 	}
 
-	done := gather(len(pieces), end)
+	done := gather(len(pieces), end) // calls end once every piece has reported its result
 	for _, p := range pieces {
 		q := message.New(message.WRITE)
 		q.Address = p.Address

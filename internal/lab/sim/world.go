@@ -23,15 +23,16 @@ const (
 // generator. Changing the order of random draws or of scheduled events changes every seed's history.
 type world struct {
 	cfg       Config
-	faults    Faults
+	faults    Faults // the classes that the seed has enabled
 	rng       *rand.Rand
-	now       int64
+	now       int64  // the simulated time
 	seq       uint64 // the last stamp
 	queue     engine.Queue
 	events    int    // executed so far
 	hash      uint64 // of the trace
 	faultFree bool   // no faults are injected now
 
+	// The cluster and its clients.
 	plan         *message.Directory // the initial directory
 	nodes        []*node
 	groups       []*group // by company; the first is the directory's
@@ -46,6 +47,7 @@ type world struct {
 
 	upgradeAt int64 // when the first node begins to propose in the latest format
 
+	// What the clients have done, for the result and the checks.
 	ops, unknown int // operations started, and those that ended without a reply
 	stats        Stats
 	late         lateTracker   // for SIM13
@@ -54,19 +56,25 @@ type world struct {
 	lostMallocs  []*allocation // mallocs with an unknown outcome
 	// lateWrites holds the values of unanswered writes to allocations that were then freed. Such a write may still be applied, to
 	// whichever allocation has the address by then.
-	lateWrites    []uint64
-	removingNode  bool               // one node is removed at a time, so that enough remain
-	plannedFor    *message.Directory // nextChange's last arguments, and its result
-	plannedDead   uint64
+	lateWrites []uint64
+
+	removingNode bool // one node is removed at a time, so that enough remain
+
+	// The method nextChange, which plans the next membership change, caches its last arguments and its result here.
+	plannedFor    *message.Directory
+	plannedDead   uint64 // a bit for each dead node
 	plannedChange ring.Change
-	paused        []func()          // stop functions of the coroutines of paused reads
-	snapshots     *snapshotWorkload // nil without the class Snaps
-	bank          *bank
-	edits         *editWorkload
-	doc           *sharedDoc
-	failure       *failure // the first failure
-	storyLines    []storyLine
-	buffer        bytes.Buffer // reused to encode and load Raft snapshots
+
+	// The state of the workloads.
+	paused    []func()          // a holder's read may pause midway, as a coroutine; play calls these to end such coroutines
+	snapshots *snapshotWorkload // nil without the class Snaps
+	bank      *bank             // the accounts of the class Bank
+	edits     *editWorkload     // the documents that clients edit, in the class Edits
+	doc       *sharedDoc        // the document that devices edit, in the class Documents
+
+	failure    *failure // the first failure
+	storyLines []storyLine
+	buffer     bytes.Buffer // reused to encode and load Raft snapshots
 }
 
 // placementKey identifies a register's replica placement in one epoch.

@@ -52,7 +52,7 @@ type rank struct {
 	number   int
 	node     message.NodeID
 	host     string        // empty for this machine
-	cmd      *exec.Cmd     // the supervisor, or the remote shell that runs it
+	cmd      *exec.Cmd     // the supervisor, or the remote shell that runs it; place has already queued the frame prepare for it
 	turn     chan struct{} // closed when the supervisor may be started
 	first    bool          // it is the first rank on its host
 	exited   bool          // the program has exited
@@ -73,7 +73,18 @@ type event struct {
 	lost error
 }
 
-// coordinator is the state of Run. Only Run's goroutine uses the fields below events.
+// coordinator is the state of Run, the launcher's side of a job. Each rank has a goroutine (attend), which runs its supervisor
+// and turns the supervisor's frames into events. Run's loop handles those events, and takes the job through these phases:
+//
+//  1. Preparing. The supervisors are started, a few at a time on each host (admit).
+//  2. Started, once all are ready. The ranks run, and the launcher's signals are forwarded to them.
+//  3. Ending, once all ranks have exited or something has failed. The supervisors end whatever is left.
+//  4. Once all have finished, the links are closed. Run returns when the remaining output has been written.
+//
+// Normally, the first rank that fails ends the job. But after the user has sent SIGINT or SIGTERM (stopping), the other ranks
+// may be saving their work. The job then waits for them (lingering), until they exit or the user repeats the signal.
+//
+// Only Run's goroutine uses the fields below events.
 type coordinator struct {
 	threads bool             // Spec.Threads
 	ranks   []*rank          // by number
@@ -92,8 +103,8 @@ type coordinator struct {
 
 	interrupt   syscall.Signal   // the latest signal that asked the job to end
 	interrupted time.Time        // when that signal arrived
-	stopping    bool             // the user has sent SIGINT or SIGTERM
-	lingering   <-chan time.Time // not nil once a rank has failed while stopping, and the others may still be saving their work
+	stopping    bool             // the user has sent SIGINT or SIGTERM; never set with threads
+	lingering   <-chan time.Time // not nil once a rank has failed while stopping; fires when it is time to tell the user of the wait
 }
 
 // Run runs a job on the process's standard streams and forwards the process's signals to it. It returns nil if all ranks succeed.
@@ -107,7 +118,7 @@ func Run(ctx context.Context, job Job) *Failure {
 	}
 	// Become a subreaper, so that the ranks of a supervisor that crashes become children of this process, which can kill them.
 	adoptErr := platform.AdoptOrphans()
-	placeErr := c.place(ctx, job)
+	placeErr := c.place(ctx, job) // fills in c.ranks and c.waiting
 	if err := errors.Join(adoptErr, placeErr); err != nil {
 		return &Failure{Status: statusFailed, Text: err.Error()}
 	}
@@ -233,6 +244,7 @@ func (c *coordinator) admit(host string, n int) {
 // handle processes an event from a rank's supervisor. The meaning of e.N and e.Text depends on e.Kind; see kind in link.go.
 func (c *coordinator) handle(e event) {
 	r := e.rank
+	// The first matching case applies.
 	switch {
 	case r.finished: // ignore anything that follows, such as the closing of its link
 	case e.lost != nil || e.Kind == finished:
@@ -310,6 +322,7 @@ func (c *coordinator) handleExit(r *rank, status syscall.WaitStatus) {
 	c.failure = cmp.Or(c.failure, failure) // the first failure stays
 
 	failedUnprompted := failure != nil && !c.stopping
+	// The first matching case applies. In the last two, the job goes on.
 	switch {
 	case last || c.threads || failedUnprompted:
 		c.end()

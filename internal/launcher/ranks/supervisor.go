@@ -65,16 +65,26 @@ type Failure struct {
 // Resolver finds the program and the node of a Spec on this host.
 type Resolver func(context.Context, Spec) (Program, *Failure)
 
-// supervisor is the state of Supervise. Only Supervise's goroutine reaps and signals processes, so it never signals a process ID
-// that was reused.
+// supervisor is the state of Supervise. It goes through these stages, and each sets the fields on its right:
+//
+//	the frame prepare arrives                   spec, program
+//	the frame start arrives                     pid, tree, pipes
+//	the rank's own process exits                reported
+//	the frame end arrives, or the link fails    deadline; the rank and its descendants get SIGTERM
+//	the deadline passes, if it comes to that    killed; those that are left get SIGKILL
+//	no process is left after the end            over; the frame finished is sent
+//
+// The rank may exit before or after the end. Its descendants may outlive it, and run until the end.
+//
+// Only Supervise's goroutine reaps and signals processes, so it never signals a process ID that was reused.
 type supervisor struct {
 	*link
 	spec    Spec
 	program Program
 	release func() // releases the job's heap
 
-	pid         int              // of the rank
-	tree        *watchdog.Tree   // nil until the rank has started
+	pid         int              // of the rank, and of its process group
+	tree        *watchdog.Tree   // the rank and its descendants; nil until the rank has started
 	pipes       []*os.File       // the rank's output
 	forwarding  sync.WaitGroup   // the goroutines that forward that output
 	departures  *os.File         // receives the number of the first rank to exit, for a rank that waits at a barrier; may be nil
@@ -367,8 +377,8 @@ func (s *supervisor) end() {
 // terminate sends SIGTERM to the rank and its descendants, but never twice to the same process. It spares the processes that are
 // still handling the user's own signal, because many programs take a second one as "abort now".
 func (s *supervisor) terminate() {
-	// The user's signal went to the rank's process group. Once the rank itself has exited, the rest of the group is spared only
-	// if that signal was SIGTERM, which it then already has.
+	// The user's recent signal went to the rank's process group, so that group is spared while the rank runs. After the rank has
+	// exited, the group gets SIGTERM like all others, unless the user's signal was itself SIGTERM.
 	recentlyInterrupted := time.Since(s.interrupted) < grace
 	stillHandling := recentlyInterrupted && (!s.reported || s.interrupt == syscall.SIGTERM)
 	spare := func(pid int) bool {

@@ -15,9 +15,14 @@ import (
 	"dmalloc/message"
 )
 
-// Garbage collection deletes the labels whose snapshots the directory does not list. But a client stores a snapshot first, and
-// lists it afterward. The labels of new cuts and snapshots are therefore protected for a while, in s.recent. A snapshot has
-// two labels: "snap ID" holds its chunks, and the empty "pending ID" lets the node restore the protection after a restart.
+// Garbage collection deletes the labels whose snapshots the directory does not list. It allows for three hazards:
+//
+//   - A client stores a snapshot first, and lists it afterward. The labels of new cuts and snapshots are therefore protected, in
+//     s.recent, until the snapshot is listed or has been unused for cutTTL.
+//   - The node may restart between those two steps, and s.recent is only in memory. So a snapshot has two labels: "snap ID"
+//     holds its chunks, and the empty "pending ID" lets the node restore the protection (markPending, resumeProtection).
+//   - A client may store a removed snapshot again while a collection is about to delete its label. So the collection announces
+//     its removals first, and protecting a label cancels its removal (planRemovals, protectLabel).
 
 const (
 	reconcileDelay = 20 * time.Millisecond // after a trigger, so that a burst of changes causes one reconciliation
@@ -29,7 +34,7 @@ const (
 
 // protection keeps a label that this process has written from garbage collection, until cutTTL after its last use.
 type protection struct {
-	since time.Time
+	since time.Time // the last use
 	// unlistedAt is an epoch (version) of the directory in which the snapshot was not listed. The protection ends early when a
 	// directory of a later epoch lists the snapshot. An older directory does not count, because it may still list the snapshot
 	// from before it was removed and loaded again.
@@ -111,8 +116,8 @@ func (s *Service) reconcile() time.Duration {
 	return again
 }
 
-// collectGarbage deletes unlisted snapshots, abandoned cuts and unused initial states. It spares what was stored recently,
-// which may not be listed yet (SNAPSHOTS2, SNAPSHOTS5).
+// collectGarbage deletes unlisted snapshots, abandoned cuts and unused initial states (the images from which restored companies
+// start). It spares what was stored recently, which may not be listed yet (SNAPSHOTS2, SNAPSHOTS5).
 func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) error {
 	if err := s.resumeProtection(st); err != nil {
 		return err

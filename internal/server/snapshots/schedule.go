@@ -13,8 +13,13 @@ import (
 )
 
 // The directory may have a schedule: take a snapshot every EveryMS, keep the newest Keep of them, and optionally save each as a
-// file (a backup) in the directory To. The directory's leader takes the snapshots, and every node writes the backups. The node's
-// tick drives all of this through runSchedule, which also finishes a restore whose client has died.
+// file (a backup) in the file system directory To. The leader of the cluster's directory takes the snapshots, and every node
+// writes the backups.
+//
+// The node's tick calls runSchedule, which starts three tasks when they are due: taking a snapshot, writing a backup, and
+// finishing a restore whose client has died. Each task runs in a goroutine, and has a value of type attempts in the plan. That
+// records whether it is running and, after a failure, when it may be tried again. Its method ready reports whether it may start
+// now.
 
 const (
 	scheduledStepTimeout = time.Minute      // for each request of a scheduled snapshot or backup
@@ -31,8 +36,8 @@ type plan struct {
 	mu       sync.Mutex       // guards what follows
 	schedule message.Schedule // zero if there is none
 	newest   message.Snapshot // the newest scheduled snapshot; zero if there is none
-	timer    scheduleTimer
-	dueSince time.Time // zero while no snapshot is due
+	timer    scheduleTimer    // decides when a snapshot is due
+	dueSince time.Time        // since when one has been due; zero while none is
 
 	take     attempts     // to take a scheduled snapshot
 	backup   attempts     // to write a backup
@@ -184,7 +189,8 @@ func (s *Service) runScheduledSnapshot(schedule message.Schedule, leads bool) {
 }
 
 // verifyBeforeRetention has the nodes verify the newest scheduled snapshot, before the next one is taken. Otherwise the next one
-// could share its damaged chunks. Each new snapshot displaces the oldest one, so the last intact snapshot could be deleted.
+// could share its damaged chunks. Retention keeps only the newest Keep snapshots, so damaged ones would in time displace the
+// last intact one.
 func (s *Service) verifyBeforeRetention(ctx context.Context) {
 	p := &s.plan
 	p.mu.Lock()
@@ -224,7 +230,7 @@ func (s *Service) decided(ctx context.Context) (*message.Directory, error) {
 // The wall clock is read once, for the age of a snapshot from before this process started. If it is wrong then, one
 // snapshot is early, or late by at most one interval.
 type scheduleTimer struct {
-	observed bool
+	observed bool          // observe has been called before
 	known    []string      // IDs of the scheduled snapshots at the last observation
 	last     time.Duration // uptime at which the newest was taken; negative if that was before the start
 	began    time.Duration // uptime at which this node began to take one; set by start, and 0 again after observe has used it
@@ -241,9 +247,9 @@ func (t *scheduleTimer) observe(all []message.Snapshot, uptime time.Duration, wa
 		}
 	}
 
+	// The first matching case applies.
 	switch {
-	case len(ids) == 0 || slices.Contains(t.known, newest.ID):
-	// There is no new snapshot.
+	case len(ids) == 0 || slices.Contains(t.known, newest.ID): // there is no new snapshot
 	case !t.observed: // it is from before this process started
 		t.last = uptime - max(wall.Sub(time.UnixMilli(newest.TakenMS)), 0)
 	case t.began != 0: // this node took it; count from its start, so that its duration does not add to the interval

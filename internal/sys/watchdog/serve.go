@@ -114,8 +114,13 @@ func launch(argv []string, group int) (pid int, err error) {
 //
 // In all cases but the first, watch waits for the descendants to end, and only the deadline limits that wait.
 //
-// f.ended means that the command has been reaped. f.terminate sends SIGTERM and records its receivers in f.asked, so f.asked is
-// nil as long as no SIGTERM has been sent.
+// f is the command and its descendants. f.reap collects those that have exited. Once the command is among them, it sets f.ended
+// and f.status. f.terminate sends SIGTERM to each given process at most once, and records them in f.asked, so f.asked is nil as
+// long as no SIGTERM has been sent. children returns the watchdog's own children, including adopted orphans, and descendants all
+// below it.
+//
+// Each iteration of the loop reaps, returns if nothing is left to wait for, sends the signals that are due, and waits for an
+// event.
 func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, lingering func()) (out Outcome) {
 	var (
 		interrupted bool // the caller was asked to end
@@ -152,7 +157,7 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, 
 		}
 		childExited = false
 
-		next := d.Term
+		next := d.Term // the next deadline
 		if stopping {
 			next = d.Kill
 		}

@@ -59,7 +59,7 @@ func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool
 	}
 	crashed = r.crashClient(r.ctx, snap, writes) != nil
 
-	var retry string
+	var retry string // the ID of the second snapshot
 	r.await("take the snapshot again", func(ctx context.Context) error {
 		s, err := r.admin.Snap(ctx, "")
 		retry = s.ID

@@ -8,7 +8,7 @@ import (
 // Times holds Raft's timing parameters.
 type Times struct {
 	Tick                time.Duration
-	Election, Heartbeat int // ticks
+	Election, Heartbeat int // the election timeout and the heartbeat interval, in ticks
 	// Phase offsets the ticks of a node. Followers that tick at the same instants split the vote whenever they draw the same
 	// timeout.
 	Phase time.Duration
@@ -22,9 +22,12 @@ func (t Times) IdleStep() time.Duration { return time.Duration(t.Election) * t.T
 // IdleInterval returns the interval between idle heartbeats.
 func (t Times) IdleInterval() time.Duration { return 2 * t.IdleStep() }
 
-// grace returns how much of its leader's silence an idle follower does not count when it gets its missed ticks. A leader dies,
-// on average, half an interval after its last heartbeat. That interval is longer for idle heartbeats than for Raft's, and grace
-// is the difference. An idle follower therefore starts an election as soon after the death as one that is awake (QUIESCE2).
+// grace returns how much of its leader's silence an idle follower does not count when it gets its missed ticks.
+//
+// A follower counts the silence from the last heartbeat, but the leader dies, on average, half an interval later. Idle
+// heartbeats have a longer interval than Raft's, so an idle follower would count more time in which the leader was still alive.
+// grace is half the difference of the intervals. Without that time, an idle follower starts an election as soon after the death
+// as one that is awake (QUIESCE2).
 func (t Times) grace() time.Duration {
 	return (t.IdleInterval() - time.Duration(t.Heartbeat)*t.Tick) / 2
 }
@@ -47,27 +50,40 @@ type Follower struct {
 	answered bool   // it has replied since the last request for a reply
 }
 
-// Replica is the tick schedule of one replica. All times come from a clock that stops while the process is suspended.
+// Replica is the tick schedule of one replica. It does no I/O. Its caller reports events, and then delivers to Raft the ticks
+// that the methods return:
+//
+//	time has passed             Step
+//	there is work               Work, or Begin and End around a request
+//	a follower's messages       Heard, Heartbeat, IdleHeartbeat, LeaderDisconnected
+//	a leader's messages         Sent, Answered
+//	a request for votes         Election
+//
+// A leader goes idle in Step, once cooldown and waiting are both 0. A follower goes idle in IdleHeartbeat.
+//
+// All times come from a clock that stops while the process is suspended.
 type Replica struct {
 	times        Times
 	ticks        uint64 // total ticks delivered
-	cooldown     int    // ticks until it may go idle
-	waiting      int    // pending requests
+	cooldown     int    // ticks until a leader may go idle; Work and End raise it, and Step counts it down
+	waiting      int    // requests between Begin and End
 	idle         bool
 	lastIdleBeat time.Duration // when the last idle heartbeat arrived
 
+	// The state of a follower.
 	last         Beat          // the last Raft heartbeat that arrived
 	sinceLeader  int           // ticks since the last message from the leader
 	leaderGoneAt time.Duration // set by LeaderDisconnected: when Step is to treat the leader as gone; 0 for never
 
+	// These slow the ticks down (QUIESCE7): see tickDue.
 	stretch   float64 // the factor by which the interval between ticks exceeds Times.Tick; see SetTimeout
 	progress  float64 // the fraction of that interval that has passed since the last tick
 	elections int     // elections since there last was a leader
 	lastTerm  uint64  // the term of the last of those elections
 
-	leads     bool // as passed to the last Step
-	followers []Follower
-	idleBeats int // rounds of idle heartbeats since the leader went idle
+	leads     bool       // as passed to the last Step; the next two fields matter only to a leader
+	followers []Follower // Sent adds them, and becomeIdle removes those that have not been sent a heartbeat recently
+	idleBeats int        // rounds of idle heartbeats since the leader went idle
 }
 
 // New returns the schedule of a replica that is awake.
@@ -97,8 +113,8 @@ func (r *Replica) Election(term uint64) {
 	}
 }
 
-// tickDue advances by one Times.Tick, and reports whether Raft is to get a tick now. Its ticks are further apart than that by the
-// factor stretch, and by a backoff that doubles with each failed election.
+// tickDue is called once for each Times.Tick, and reports whether Raft is to get a tick now. Raft's ticks are further apart than
+// Times.Tick by the factor stretch, and by a backoff that doubles with each failed election.
 func (r *Replica) tickDue() bool {
 	backoff := 1 << min(max(0, r.elections-freeElections), maxDoublings)
 	r.progress += 1 / (r.stretch * float64(backoff))
@@ -144,8 +160,9 @@ func (r *Replica) wake(now time.Duration) (ticks int) {
 	return r.catchUp(silentTicks)
 }
 
-// catchUp returns the ticks that bring sinceLeader up to silence, which is also in ticks. It stops one tick short of the
-// election timeout, because two followers that reached the timeout at the same instant would split the vote.
+// catchUp returns the ticks that a follower still needs so that Raft has counted silence ticks since the leader's last message.
+// It stops one tick short of the election timeout, because two followers that reached it at the same instant would split the
+// vote.
 func (r *Replica) catchUp(silence int) int {
 	return r.give(max(0, min(silence, r.times.Election-1)-r.sinceLeader))
 }
@@ -171,9 +188,10 @@ func (r *Replica) Heartbeat(b Beat) {
 	r.last = b
 }
 
-// IdleHeartbeat processes an idle heartbeat. follows says whether Raft has the same leader and term. If beat is true, the caller must
-// pass Raft a regular heartbeat, which resets the election timeout. If object is true, the follower refuses to go idle, and the
-// caller must tell the leader so (QUIESCE1).
+// IdleHeartbeat processes the idle heartbeat b on a follower. follows says whether Raft has the same leader and term as b.
+//
+// If the result beat is true, the caller must pass Raft a regular heartbeat, which resets the election timeout. If the result
+// object is true, the follower refuses to go idle, and the caller must send the leader an objection (QUIESCE1).
 func (r *Replica) IdleHeartbeat(now time.Duration, b Beat, follows bool) (beat, object bool) {
 	object = !follows || b != r.last
 	beat = object || !r.idle // a follower that stays idle gets no ticks, so its timeout needs no reset
@@ -225,7 +243,7 @@ func (r *Replica) follower(id uint64) *Follower {
 
 // Due lists the actions that the caller of Step must take.
 type Due struct {
-	Ticks          int
+	Ticks          int        // to deliver to Raft
 	IdleHeartbeats []Follower // recipients of an idle heartbeat; valid until the next call
 	Ask            bool       // they must reply
 }
@@ -260,7 +278,8 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 		r.elections = 0
 	}
 
-	// An idle leader sends its heartbeats. Everything else happens only when a replica that is awake is due a tick.
+	// The order of the cases matters. An idle leader sends its heartbeats. Everything else happens only when a replica that is
+	// awake is due a tick. If that is a leader without work, it goes idle instead of getting the tick.
 	switch {
 	case r.idle && leads && passed.IdleInterval:
 		return r.idleBeat(now)
@@ -280,8 +299,10 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 	return d
 }
 
-// becomeIdle makes a leader idle. Its followers are the replicas to which it recently sent heartbeats. Each heartbeat carried the
-// commit index capped at that follower's log, so the maximum is the leader's commit index.
+// becomeIdle makes a leader idle. Its followers are the replicas to which it has sent a heartbeat within an election timeout.
+//
+// A Raft heartbeat carries the commit index capped at that follower's log, so the highest one is the leader's own. The idle
+// heartbeats carry that index to all followers. One that lags has heard a lower index, and so objects (QUIESCE1).
 func (r *Replica) becomeIdle(now time.Duration) Due {
 	stale := func(f Follower) bool { return r.ticks-f.sent > uint64(r.times.Election) }
 	r.followers = slices.DeleteFunc(r.followers, stale)

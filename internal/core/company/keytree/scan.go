@@ -94,8 +94,7 @@ func (s Source) listRows(
 		r := e.Row(key)
 		overflowsReply := count > 0 && uint64(len(a.Data))+r.Size > scanBytes
 		switch {
-		case mode != message.ScanValues || r.Size == 0:
-		// The row has no value.
+		case mode != message.ScanValues || r.Size == 0: // the row needs no value
 		case r.Size > budget || overflowsReply: // the reply ends with this row, without its value
 			stop = after(key)
 		default:

@@ -11,14 +11,15 @@ import (
 // maxKeys is the default fan-out, and the largest.
 const maxKeys = 64
 
-// node is a leaf, which has an entry for each key, or an inner node, whose key i is where the range of child i begins.
+// node is a leaf or an inner node. In a leaf, entries[i] belongs to key i. In an inner node, key i is where the range of
+// children[i] begins, so there are as many keys as children. A key's deadline is the time at which it expires.
 type node struct {
-	keys       packed
-	entries    []Entry
-	children   []*node
-	generation uint64 // in which the node or one below it last changed
-	deadline   uint64 // the earliest of the keys below it (KEYTREE3); 0 if there is none
-	count      int    // the number of keys below it (KEYTREE6); only in an inner node
+	keys       packed  // a sorted list
+	entries    []Entry // only in a leaf
+	children   []*node // only in an inner node
+	generation uint64  // in which the node or one below it last changed
+	deadline   uint64  // the earliest of the keys below it (KEYTREE3); 0 if there is none
+	count      int     // the number of keys below it (KEYTREE6); only in an inner node
 }
 
 func (n *node) isLeaf() bool { return n.children == nil }
@@ -92,10 +93,12 @@ func (t *Tree) part(n *node, from, to int) (part *node) {
 
 // Tree maps keys to entries. Its methods keep no key that is passed to them. Those that change nothing may run concurrently.
 type Tree struct {
-	root       *node
-	len, bytes int // the number of keys, and the memory of all nodes; code that changes a node subtracts its size and adds it again
-	version
-	found position // where the last FindForPut found its key, for Put; zero once keys have been added or removed since
+	root *node
+	// The number of keys, and the memory of all nodes. Code that changes a node subtracts its size from bytes, and adds it
+	// again.
+	len, bytes int
+	version             // has the current generation
+	found      position // where the last FindForPut found its key, for Put; zero once keys have been added or removed since
 
 	fanout     int    // a node is split when it has this many keys
 	chunkBytes uint64 // the average size of a leaf chunk: see leafBytes
@@ -171,7 +174,9 @@ func (p position) entry() (e Entry, found bool) {
 	return p.leaf.entries[p.i], true
 }
 
-// own makes a node modifiable, by replacing it with a copy if a snapshot may have it: KEYTREE2.
+// own makes the node *at modifiable, and returns it. A node of an earlier generation may be shared with a snapshot, so own
+// replaces it with a copy (KEYTREE2). Every change calls own on its way down from the root, so the parent that holds at is
+// already modifiable.
 func (t *Tree) own(at **node) *node {
 	if old := *at; old.generation != t.generation {
 		if old.isLeaf() {
@@ -212,7 +217,8 @@ func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
 	return old, replaced
 }
 
-// put sets a key below n, and leaves splitting n to the caller. at is the position in n that it changed.
+// put sets a key below n, which must be modifiable. It splits a child that has become full, but leaves splitting n to the
+// caller. at is the position of the entry or child of n that it changed, which split needs.
 func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at int) {
 	if !n.isLeaf() {
 		at = n.childFor(key)
@@ -239,7 +245,7 @@ func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at i
 		}
 	}
 
-	n.replaceDeadline(old.Deadline(), e.Deadline())
+	n.replaceDeadline(old.Deadline(), e.Deadline()) // updates n.deadline (KEYTREE3)
 	return old, replaced, at
 }
 
@@ -309,7 +315,8 @@ func (t *Tree) removeEntries(n *node, from, to int) {
 	t.found = position{}
 }
 
-// mergeIfSparse merges child i, which has lost keys, with a neighbor. A leaf takes the same memory however few keys it has.
+// mergeIfSparse merges child i, which has lost keys, with a neighbor: if the two fit into mergeKeys, or if the child has fewer
+// than minKeys. It merges this eagerly because a leaf takes the same memory however few keys it has.
 func (t *Tree) mergeIfSparse(parent *node, i int) {
 	n := parent.children[i].keys.len()
 	fitsLeft := i > 0 && n+parent.children[i-1].keys.len() <= t.mergeKeys()
@@ -324,8 +331,10 @@ func (t *Tree) mergeIfSparse(parent *node, i int) {
 	}
 }
 
-// merge joins the children i and i+1 of a node, and splits the result evenly if it is too large. Even an empty leaf is merged
-// rather than dropped, because the neighbor that takes over its range must count as changed: KEYTREE2.
+// merge joins the children i and i+1 of a node, and splits the result evenly if it is too large.
+//
+// Even an empty leaf is merged rather than dropped. Its neighbor takes over its range, and must get the current generation, or
+// Tree.unchanged would miss the deletions in that range (KEYTREE2).
 func (t *Tree) merge(parent *node, i int) {
 	left, right := t.own(&parent.children[i]), parent.children[i+1]
 	t.bytes -= parent.bytes() + left.bytes() + right.bytes()
@@ -360,6 +369,7 @@ func (t *Tree) All(f func(key []byte, e Entry) bool) {
 	w.walk(t.root, nil, nil)
 }
 
+// walker is one traversal, which calls f for each key. A node stores its keys in two parts, so walk assembles each in key.
 type walker struct {
 	f   func([]byte, Entry) bool
 	key []byte

@@ -7,9 +7,15 @@ import (
 	"dmalloc/message"
 )
 
-// This file cuts the keys into chunks. Hashes of the keys decide where leaves and lists end, so the same keys always give the same
-// chunks, and a change affects only the chunks around it. The builder works bottom-up: at each level it has one open chunk, which it
-// writes and adds to the level above when the rules below end it.
+// This file cuts the keys into chunks. Hashes of the keys decide where leaves and lists end (the "rules", in addRows and add),
+// so the same keys always give the same chunks, and a change affects only the chunks around it. In this file, a leaf is a chunk
+// of rows, and not a leaf of the B+tree.
+//
+// The builder works bottom-up. Rows collect in the open leaf. When the rules end that, it is written and joins the open list of
+// level 1. When they end that list, it joins the open list of level 2, and so on.
+//
+// To save work, Write goes through the chunks of the previous Write in key order (update). If an old chunk would come out the
+// same again, it joins the open list above it as it is, and its rows are not read.
 
 // These constants decide the root hash, so all replicas must agree on them.
 const (
@@ -32,7 +38,7 @@ type Written struct {
 // chunk describes a chunk that has been written. It covers the keys from the previous chunk's bound up to its own.
 type chunk struct {
 	name     image.Name
-	before   []byte // its last key, followed by a zero byte
+	before   []byte // its bound, which is excluded: its last key, followed by a zero byte
 	level    int    // 0 for a leaf
 	children []*chunk
 	complete bool // it ends because the rules say so, and not because the keys ran out
@@ -73,8 +79,9 @@ type builder struct {
 	err     error
 }
 
-// update adds the keys that are now in the range of an old chunk, [from, old.before). If they are unchanged and a chunk of its
-// level begins here, the rules would produce the old chunk again, so it is reused: KEYTREE4.
+// update adds the keys that are now in the range of an old chunk, [from, old.before). The rules would produce the old chunk
+// again if they ended it, if a chunk of its level begins here, and if its keys are unchanged. In that case it is reused
+// (KEYTREE4).
 func (b *builder) update(old *chunk, from []byte) {
 	if b.err != nil {
 		return

@@ -17,8 +17,16 @@ import (
 //  2. A write sends REGPERMIT, to ask for permits for a timestamp one above the base. The replies form its certificate.
 //  3. The write sends REGSTORE with its value and that certificate.
 //
-// An audit tests a single replica instead; see NewAudit. The conditions on o.t.Without are test hooks: a simulation sets that
-// field to disable one safety rule, and it is zero in production.
+// An audit tests a single replica instead; see NewAudit.
+//
+// Step collects the replies of a round. Once they are a quorum, it continues according to the round's request:
+//
+//	REGSHOW     writeBack, which starts a REGSTORE if one is needed, and otherwise calls afterQuorum
+//	REGPERMIT   a REGSTORE of the write's own record
+//	REGSTORE    afterQuorum, which starts the REGPERMIT if this was a write's write-back, and otherwise ends the operation
+//
+// The conditions on o.t.Without are test hooks: a simulation sets that field to disable one safety rule, and it is zero in
+// production.
 
 // maxInlineValue is the largest current value that a write fetches together with its tag. A write needs the value only for a
 // write-back.
@@ -46,15 +54,15 @@ type Operation struct {
 	request Request   // of the current round
 	replies []Reply   // the valid replies of this round
 	earlier Statement // in an audit, the replica's acknowledgment of the record
-	rounds  int
+	rounds  int       // started so far
 	done    bool
 	err     error
 	found   Record     // the result; in an audit, the record that the replica must acknowledge
 	proofs  []Evidence // against the replicas that this operation caught lying
 
 	// Only a write uses these fields.
-	key       Key
-	own       Record // the record being written; its timestamp never changes once it is set
+	key       Key    // the writer's
+	own       Record // the record being written: NewWrite sets the value, afterQuorum the tag and signature, and Step the permits
 	certified bool   // own has its permits
 }
 
@@ -145,7 +153,8 @@ func (o *Operation) Waiting() (silent []message.Member) {
 // Done reports whether the operation has finished.
 func (o *Operation) Done() bool { return o.done }
 
-// Chosen reports whether a write has requested permits. From then on it may take effect even if it is abandoned.
+// Chosen reports whether a write has chosen its timestamp, which then never changes, and has requested permits. From then on it
+// may take effect even if it is abandoned.
 func (o *Operation) Chosen() bool { return o.own.Tag.TS != 0 }
 
 // Rounds returns the number of rounds started.
@@ -167,7 +176,7 @@ func (o *Operation) quorumGroups() registers.Groups {
 	case o.kind == auditing:
 		return registers.Groups{{o.suspect}}
 	case o.request.Op == message.REGPERMIT, o.kind == copying && o.request.Op == message.REGSHOW:
-		return o.groups[:1] // the old replicas, if the membership is changing
+		return o.groups[:1] // permits and a copy's source come from the first group: the old replicas, during a membership change
 	case o.kind == copying:
 		return o.groups[len(o.groups)-1:] // the new replicas
 	}
@@ -323,7 +332,7 @@ func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 
 // writeBack ensures that the newest record among the replies is on a quorum (SIGNED4).
 func (o *Operation) writeBack() {
-	newest := &o.replies[0] // the reply with the highest tag, preferably one that includes the value
+	newest := &o.replies[0] // the reply with the highest tag, preferably one that includes the value (Whole)
 	for i := range o.replies {
 		order := o.replies[i].Tag.Compare(newest.Tag)
 		if order > 0 || (order == 0 && !newest.Whole) {
@@ -336,10 +345,11 @@ func (o *Operation) writeBack() {
 	hasValue := newest.Whole
 	upToDate := slices.DeleteFunc(o.replies, func(a Reply) bool { return a.Tag != record.Tag })
 
+	// The first matching case applies.
 	switch {
 	case record.Tag.IsZero(): // never written
 		o.afterQuorum(record, nil)
-	case o.kind != copying && o.hasQuorum(upToDate),
+	case o.kind != copying && o.hasQuorum(upToDate), // it is on a quorum already; a copy must still store it on the new replicas
 		o.kind == reading && o.t.Without == WriteBack:
 		o.afterQuorum(record, upToDate)
 	case !hasValue: // the value was omitted because of its size, so read again without that limit
@@ -351,7 +361,8 @@ func (o *Operation) writeBack() {
 	}
 }
 
-// afterQuorum continues the operation once r is on a quorum, as the replies in proof attest.
+// afterQuorum continues the operation once r is on a quorum, as the replies in proof attest. If the operation is a write that
+// has no permits yet, r is its base, and it requests them. Otherwise r is the result.
 func (o *Operation) afterQuorum(r Record, proof []Reply) {
 	if o.kind != writing || o.certified {
 		o.found = r
@@ -372,7 +383,7 @@ func (o *Operation) afterQuorum(r Record, proof []Reply) {
 	o.own.Tag.Op = o.t.Stamp() // the current epoch (SIGNED8)
 
 	// Sign the write, and request permits for it. The replies in proof show the replicas that the base is on a quorum (SIGNED5).
-	write := o.t.Sign(o.key, o.own.statement(o.id, Written, Mark{}))
+	write := o.t.Sign(o.key, o.own.statement(o.id, Written, Mark{})) // a Mark is a key and its signature, which Sign fills in
 	o.own.Writer = Mark{By: write.By, Sig: write.Sig}
 	q := Request{Op: message.REGPERMIT, Write: write}
 	for i := range proof {

@@ -157,7 +157,7 @@ func (s *Service) remove(ctx context.Context, m *message.Message) (message.Remov
 	}
 	// The removal has begun already, perhaps on another node, so only report its progress (CONTROLPLANE2). A new request for a
 	// node that is gone goes on to the check below.
-	if n := d.Node(id); n != nil && n.Leaving && (polls || !n.Gone) { // CONTROLPLANE2
+	if n := d.Node(id); n != nil && n.Leaving && (polls || !n.Gone) {
 		return ring.Removal(d, id), nil
 	}
 

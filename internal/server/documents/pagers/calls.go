@@ -18,6 +18,8 @@ import (
 //  3. The pager answers each call, which it names by its handle. That wakes the task.
 //
 // Calls are numbered by seq. Cursors and handles are such numbers, prefixed with a random string that identifies this broker.
+//
+// The methods call, poll, cachedOfCall and answer take n.mu. The other methods in this file run while it is held.
 
 const (
 	// callOverhead bounds the size of a call without its documents, and maxBatch that of the calls in one reply.

@@ -29,19 +29,22 @@ type namespace struct {
 	epoch       string          // distinguishes its cursors and handles from those of other brokers
 	ctx         context.Context // canceled when the namespace ends: see follow
 	cancel      context.CancelFunc
-	graph       *waitGraph
+	graph       *waitGraph // the open calls of all namespaces, and the jobs for which their handlers wait
 
-	mu      *sync.Mutex // graph.mu, which all namespaces share; guards the fields below, and all documents, sessions, jobs and calls
-	used    time.Time   // of the last request
-	options string      // the pager's options, from the namespace's definition
-	pager   presence
-	scheduler
-	jobTable
-	sessionTable
-	callTable
+	// mu is graph.mu, which all namespaces share. It guards the fields below, and all documents, sessions, jobs and calls.
+	mu           *sync.Mutex
+	used         time.Time // of the last request
+	options      string    // the pager's options, from the namespace's definition
+	pager        presence
+	scheduler    // the state of each document (documents), and the queues of those that wait for a task
+	jobTable     // the clients' reads and writes
+	sessionTable // the clients' watches
+	callTable    // the open calls to the pager (calls.go)
 }
 
-// presence is what the broker knows about the lock that a namespace's pager holds while it is running.
+// presence is what the broker knows about the lock that a namespace's pager holds while it is running. readLock updates it.
+// When the lock becomes free, the pager still counts as serving for takeoverGrace, so that a standby can take over the open
+// calls. After that it is away, and calls fail at once, until a higher token shows that a new pager has the lock.
 type presence struct {
 	token  uint64    // the highest fencing token that the broker has seen
 	holder string    // the pager's name, as the lock records it
@@ -116,7 +119,8 @@ func (n *namespace) tick() {
 	}
 }
 
-// readLock returns the token that holds the pager's lock, or 0, and reacts to a pager that has come or gone.
+// readLock asks the cluster who holds the pager's lock, which has nothing to do with n.mu. It returns the holder's token, or 0,
+// and reacts to a pager that has come or gone.
 func (n *namespace) readLock() (uint64, error) {
 	ctx, cancel := wait.Within(n.ctx, clusterTimeout)
 	defer cancel()
@@ -184,7 +188,7 @@ func (n *namespace) reloadAll() {
 	clear(n.retries)
 	for _, d := range n.documents {
 		d.failures = 0
-		d.setState(pending)
+		d.setState(pending) // the pager has yet to supply the document
 		n.schedule(d)
 	}
 }

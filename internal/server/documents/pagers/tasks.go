@@ -18,12 +18,18 @@ import (
 
 // This file holds the tasks that read and write documents. They run without namespace.mu.
 //
-// A task works in rounds. It reads the cluster's copy of the document, calls the pager, and stores the answer with a
-// compare-and-swap. The pager may push a change of its own at any time. If a push makes the swap of a write fail, the write runs
-// another round.
+// A task works in rounds. A round reads the cluster's copy of the document, calls the pager, and stores the answer with a
+// compare-and-swap (Swap). The pager may push a change of its own at any time. If a push overtakes a write, so that its swap
+// fails, the write runs another round. A round of a write ends in one of these ways:
 //
-// A client may retry a write, even on another broker, and every attempt must get the same outcome. So a write that is refused
-// first records the reason, and is then abandoned: its ID is used up, so that no other attempt can store it (PAGERS4, PAGERS5).
+//	the pager accepts, and the swap succeeds    the write is done
+//	the pager accepts, but the swap fails       another round follows, which remembers that the write was accepted
+//	a definite refusal, such as Rejected        refuse records the reason, and abandons the write
+//	a temporary error, such as a timeout        the client gets the error, and may try again
+//
+// An attempt is one call of namespace.write, with all its rounds. A client may make several, even on different brokers, and all
+// must get the same outcome. That is why a refused write is abandoned: its ID is used up, so that no other attempt can store it
+// (PAGERS4, PAGERS5).
 
 // maxRounds is how often the pager is called for a write that its pushes keep overtaking.
 const maxRounds = 8
@@ -39,7 +45,7 @@ const roundTimeout = paging.CallTimeout + 2*clusterTimeout
 func (n *namespace) load(id string, kind paging.Kind) (exists bool, err error) {
 	ctx, cancel := wait.Within(n.ctx, roundTimeout)
 	defer cancel()
-	d, err := n.cluster.Open(n.name, id, message.ClientID{})
+	d, err := n.cluster.Open(n.name, id, message.ClientID{}) // without an idempotency key
 	if err != nil {
 		return false, err
 	}
@@ -63,6 +69,7 @@ func (n *namespace) load(id string, kind paging.Kind) (exists bool, err error) {
 		}
 
 		_, swapped, err := d.Swap(ctx, was, next)
+		// Go on only if the answer was stored although a push has arrived since the round began.
 		if !swapped || n.pushes(id) == pushes || round == maxRounds {
 			return next != nil, err
 		}
@@ -98,10 +105,12 @@ type writeTask struct {
 	n        *namespace
 	request  *paging.Request
 	document cachedDocument
-	refused  bool   // the write is abandoned, so no attempt can store it
-	accepted bool   // the pager has accepted the write in an earlier round
-	next     []byte // the document's content according to the pager's answer in that round
-	report   []byte // the report of the edit in that round
+	refused  bool // set by abandon: no attempt can store the write
+
+	// A round sets these when the pager accepts the write. They stay set in later rounds.
+	accepted bool   // the pager may therefore have applied the write to its own data
+	next     []byte // the content to store, according to the pager's answer; nil removes the document
+	report   []byte // for an edit, the report for the client
 }
 
 // write runs a client's write, and repeats it while the pager's pushes overtake it.
@@ -136,7 +145,8 @@ func (w *writeTask) explain(err error) error {
 		return err
 	}
 
-	// Most other codes promise that nothing was changed, so report the cause only if a retry cannot succeed.
+	// Most codes other than Unavailable promise that nothing was changed, so keep the cause's code only if a retry cannot
+	// succeed.
 	code := message.Unavailable
 	cause := message.CodeOf(err)
 	permanent := w.refused || cause == message.OutOfMemory || cause == message.TooOld
@@ -169,18 +179,20 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	if err != nil {
 		return w.refuse(ctx, was, err)
 	}
-	// Compute what the write would make of the document. Only the default case below examines err, because the other two need no
-	// new proposal.
+	// Compute the proposal p: what the write would make of the document. The switch then decides what to store (w.next). Only
+	// its default case asks the pager and needs a valid proposal, so only that case examines Propose's error.
 	p, err := q.Propose(was)
 	switch {
 	case p.Repeated: // the document shows that this edit has already been applied
 		return paging.Reply{Rev: was.Rev, Hash: paging.Hash(was.Data), Repeated: true, Body: p.Report}, true, nil
-	case w.accepted && paging.SameContent(w.next, was.Data): // the pager has pushed the result of this very write
+	case w.accepted && paging.SameContent(w.next, was.Data):
+		// The push that overtook the previous round was the result of this very write, so the pager need not be asked again.
 		if q.Kind != paging.Edit { // the pushed document will do as it is
 			w.next = was.Data
 			break
 		}
-		// The pushed document does not record the edit's ID yet, by which a retry is recognized. Replace takes that from w.next.
+		// A retry of an edit is recognized by the edit's ID in the document's history, which the pushed document lacks. Replace
+		// combines the pushed content with the history in w.next.
 		w.next, err = paging.Replace(was.Data, q.Document, nil, w.next)
 		if err != nil {
 			return r, true, err
@@ -211,7 +223,8 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	if errors.Is(err, documents.ErrAbandoned) { // another broker has refused the write while the pager decided
 		return w.refuse(ctx, was, err)
 	}
-	if done && rev == was.Rev { // nothing has changed, or an earlier attempt stored what was read
+	// If the version is the same, nothing has changed, or an earlier attempt stored what was read. Report the hash of that.
+	if done && rev == was.Rev {
 		w.next = was.Data
 	}
 	return paging.Reply{Rev: rev, Hash: paging.Hash(w.next), Body: w.report}, done, err
@@ -235,9 +248,11 @@ func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
 	return paging.Cached{}, errOvertaken
 }
 
-// refuse ends a write with the error why, and has the same results as round. It records a definite refusal and abandons the
-// write, so that all attempts get the same error. If that shows that an earlier attempt has succeeded, which may be the very
-// reason for this refusal, it returns success.
+// refuse ends a write with the error why, and has the same results as round. If why is a definite refusal, refuse records it and
+// abandons the write, so that all attempts get the same error.
+//
+// Abandoning may show that an earlier attempt has succeeded, and refuse then returns success. That attempt may even have caused
+// the refusal, for example by changing the version that the write's condition requires.
 func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (paging.Reply, bool, error) {
 	if w.accepted && message.CodeOf(why) != message.Rejected && !errors.Is(why, documents.ErrAbandoned) {
 		// The pager may have applied the write, so explain turns this into a temporary error.

@@ -22,6 +22,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file keeps the set of heaps: it restores them after a crash, releases those of programs that have exited, and recalls
+// them.
+//
+// mapd consists of a worker process, which runs this package, and a supervisor, which starts a new worker after a crash. The
+// worker hands its files and sockets to the supervisor as it gets them (Host.KeepSwap), and the next worker gets them back
+// (Restore, and then Start).
+//
+// Every program registers its heap. One that is "not paging" evicts nothing: its table has only the head, or no pages yet.
+
 const (
 	maxHeaps = 2048
 	tickTime = 200 * time.Millisecond
@@ -41,7 +50,8 @@ const (
 // Host is what Heaps needs from mapd.
 type Host interface {
 	stash.PeerHost
-	// KeepSwap hands state to the supervisor, or takes it back if note is nil.
+	// KeepSwap hands a note and descriptors to the supervisor, under k and id. A nil note takes them back. A caller that has
+	// only descriptors to keep passes the note true.
 	KeepSwap(k Kind, id uint64, note any, fds ...int)
 	// Others returns the cluster's other nodes: far ones are on other machines, and near ones on this one. With refresh, it first
 	// asks the cluster for the newest list.
@@ -59,25 +69,27 @@ type Host interface {
 // Heaps is the private heaps of one node's programs. Its goroutines end with the process, which is mapd's worker.
 type Heaps struct {
 	host  Host
-	self  message.Mapper
-	lines atomic.Int32 // the number of open lines (see Line)
+	self  message.Mapper // identifies this mapd; Node is its node
+	lines atomic.Int32   // the number of open lines (see Line)
 
 	mu        sync.Mutex       // guards what follows; it is taken after that of a heap
 	heaps     map[uint64]*heap // by the inode number of the table
 	resumed   []func()         // what Start has to do for restored state
-	recalling bool             // the pages of all heaps are returning to their programs
-	recalled  bool             // they have all returned
+	recalling bool             // set by RecallFitting: the pages of all heaps are returning, so slots need no repair
+	recalled  bool             // they have all returned, so ping may tell the nodes that stored them
 	slots                      // where the evicted pages are stored
 }
 
 // heap is one process's private heap. head and table point into the memory file that the process shares with mapd (table.go).
+// Their fields are promoted, so the atomic fields that the methods use, such as h.recall and h.resident, are shared with the
+// program. Each paging heap has a goroutine, drain, which empties its outbox and carries out a recall.
 type heap struct {
 	*head
-	*table        // nil for the table of a program that is not paging
+	*table        // nil if the file has only the head
 	s      *Heaps // the Heaps that it belongs to
-	id     uint64
+	id     uint64 // the inode number of file
 	file   memfile.File
-	mapped []byte
+	mapped []byte // the mapping of file
 
 	ctx       context.Context // ends with the program
 	cancel    context.CancelFunc
@@ -87,15 +99,15 @@ type heap struct {
 	swept     uint64         // head.left + head.discards at the last sweep, to detect a change; guarded by s.mu
 
 	mu       sync.Mutex // guards what follows
-	faults   *os.File   // nil until Attach
+	faults   *os.File   // the program's userfaultfd, from which its page faults are read; nil until it has sent Attach
 	uffd     uffd.FD
-	reads    readahead.Tracker // of remote pages
-	growth   readahead.Tracker // of clusters of zeros
+	reads    readahead.Tracker // detects sequential faults on pages that other nodes store
+	growth   readahead.Tracker // the same for pages of zeros, which it counts in clusters of pages
 	fetching map[int]bool      // the pages that belong to a running job
 	progress chan struct{}     // closed when the evictor has finished a batch; nil if nobody waits
 	stalled  uint64            // 1 + head.left (the count of evicted pages) when eviction was last found stalled; 0 if it is not
 	unstored bool              // no node accepted the last batch of the outbox
-	warned   map[string]bool   // by topic
+	warned   map[string]bool   // the topics that warn has already reported
 }
 
 // New returns Heaps without programs. The caller restores the previous worker's state, and then calls Start.
@@ -187,7 +199,7 @@ func (s *Heaps) open(f memfile.File) (*heap, error) {
 func (h *heap) recover() {
 	h.coming.Store(0) // no pages are being fetched any more
 	for page, e := range h.all() {
-		if e&filling != 0 {
+		if e&filling != 0 { // the worker was adding the page (SWAP2)
 			h.swap(page, e, e&^filling)
 		}
 	}
@@ -273,14 +285,15 @@ func (s *Heaps) Empty() bool {
 func (s *Heaps) Recall() bool {
 	done := true
 	s.each(func(h *heap) {
-		if h.table != nil { // also one that is about to begin paging
+		if h.table != nil { // this includes a heap that has a table but no pages yet
 			done = h.startRecall() && done
 		}
 	})
 	return done
 }
 
-// startRecall starts to return the heap's pages to its program, and reports whether that is complete.
+// startRecall starts to return the heap's pages to its program, and reports whether that is complete. It may be called
+// repeatedly. The flag h.recall requests the recall, and h.recalled is set when it is complete.
 func (h *heap) startRecall() bool {
 	h.recall.Store(1) // the evictor stops, and drain fetches the pages
 	h.nudge()
@@ -311,6 +324,7 @@ func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
 		}
 	})
 
+	// Start to recall each further heap that fits beside those, and check on the ones in progress.
 	done = true
 	s.each(func(h *heap) {
 		if h.table == nil {
@@ -326,7 +340,7 @@ func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
 		done = h.startRecall() && done
 	})
 
-	// Once all pages are back, ping releases the nodes that stored them. Wait until each one knows.
+	// Once all pages are back, ping tells the nodes that stored them, and sets released. Report done only when each one knows.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.recalling = !stays
@@ -364,7 +378,7 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 				x.Here += pageSize
 			} else if !e.remote() {
 				continue
-			} else if copies := s.reachable(s.slot(e.slot()), 0).count(); copies == 0 {
+			} else if copies := s.reachable(s.slot(e.slot()), 0).count(); copies == 0 { // no node of its slot answers
 				x.Lost += pageSize
 			} else {
 				x.Elsewhere += pageSize

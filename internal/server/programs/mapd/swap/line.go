@@ -11,7 +11,7 @@ import (
 )
 
 // Line takes the socket of a line (the one-way connection that a program shares with its children), and serves it until the last
-// process has closed it. first is the message that identified it as a line, or nil.
+// process has closed it. first is the message that identified it as a line, or nil if the line is from the previous worker.
 func (s *Heaps) Line(fd int, first *ctlsock.Message) {
 	id := memfile.File(fd).Stat().Ino
 	// Let the supervisor keep the socket open across a crash, because a paging program assumes that mapd has exited if its line
@@ -49,7 +49,7 @@ func (s *Heaps) handle(q *ctlsock.Message) {
 		s.with(id, (*heap).nudge)
 	case q.Op == ctlsock.Notify || q.Op == ctlsock.Asleep: // these concern locks in shared memory
 		s.host.Waiting(q)
-	case len(q.FDs) != 1: // the remaining operations need a descriptor
+	case len(q.FDs) != 1: // the cases below need a descriptor, so ignore a message without one
 	case q.Op == ctlsock.Announce: // a new program sends its table
 		s.add(memfile.File(q.FDs[0]), func(*heap) bool { return !s.host.Leaving() })
 	case q.Op == ctlsock.Inherit: // a program that is about to fork sends the child's table
@@ -66,7 +66,8 @@ func (s *Heaps) handle(q *ctlsock.Message) {
 }
 
 // add begins to track the heap whose table a program has sent. A line carries no replies, so add writes its answer into the
-// table. It ignores a file that is not a valid table. prepare runs under s.mu, and refuses the heap by returning false.
+// table's field known. It ignores a file that is not a valid table. prepare runs under s.mu, and refuses the heap by returning
+// false.
 func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
 	seals, _ := unix.FcntlInt(uintptr(theirs), unix.F_GET_SEALS, 0)
 	size := theirs.Stat().Size
@@ -111,7 +112,7 @@ func (s *Heaps) inherit(id uint64, childFile memfile.File) {
 		parent.mu.Lock()
 		defer parent.mu.Unlock()
 		s.add(childFile, func(h *heap) bool {
-			// Either of them is not paging, or the parent is about to stop.
+			// Refuse if the child or the parent is not paging, or if the parent's pages are being recalled.
 			if h.table == nil || parent.pages() == 0 || parent.recall.Load() != 0 {
 				return false
 			}
@@ -126,27 +127,30 @@ func (s *Heaps) inherit(id uint64, childFile memfile.File) {
 
 // copyFrom initializes a child's table with its parent's counters, entries and queued pages. Type head describes the counters.
 func (h *heap) copyFrom(parent *heap) {
+	// The limits for the resident pages.
 	h.keep.Store(parent.keep.Load())
 	h.budget.Store(parent.budget.Load())
+	// The size of the outbox, the counts of eviction hints and of evicted pages, and the outbox's two ends.
 	h.ring.Store(parent.ring.Load())
 	h.spent.Store(parent.spent.Load())
 	h.left.Store(parent.left.Load())
 	h.stored.Store(parent.stored.Load())
 	h.queued.Store(parent.queued.Load())
+	// The number of the heap's pages, and which page is at each position of the outbox.
 	h.top.Store(parent.top.Load())
 	h.outboxPages = parent.outboxPages
 
 	var resident, away int64 // away counts the pages that are in the outbox or on other nodes
 	for page, e := range parent.all() {
-		h.groups[page/groupSize].Store(occupied)
+		h.groups[page/groupSize].Store(occupied) // otherwise scans of the table would skip the entry
 		h.entries[page].Store(uint64(e))
 		switch {
 		case e.state() == here:
 			resident++
-		case e.state() == queued:
+		case e.state() == queued: // copy the page's contents from the parent's outbox
 			copy(h.buffer(uint64(e.position())), parent.buffer(uint64(e.position())))
 			away++
-		case e.remote():
+		case e.remote(): // the child shares the parent's slot (SWAP4)
 			away++
 		}
 	}

@@ -22,6 +22,11 @@ import (
 
 // An evicted page is stored on other nodes under a number, its slot. This file allocates the slots, records each one's checksum
 // and nodes in a memory file that survives a crash of the worker, chooses the nodes, and stores and loads the pages.
+//
+// A slot's life: take reserves its number, replicate sends the page to two nodes, and store records the result and has the
+// number entered into the page's entry. load reads the page back. Two background tasks in other files do the rest. A sweep,
+// which is a mark-and-sweep collection, frees the slots that no table names any more. A repair adds nodes to slots that have too
+// few.
 
 const (
 	copies = 2     // of each stored page
@@ -81,14 +86,14 @@ func (s nodes) only(keep func(message.NodeID) bool) (rest nodes) {
 // slots is the part of Heaps that knows where pages are stored. Its methods need Heaps.mu.
 type slots struct {
 	words        []slot         // indexed by slot number, from 1; words[0] is the highest number ever used (see top)
-	free         []uint32       // in descending order as far as possible, so that a batch gets consecutive slots
-	marks        []uint64       // a bit for each slot, during a sweep
+	free         []uint32       // unused numbers up to top; mostly descending, so that take gives a batch consecutive slots
+	marks        []uint64       // during a sweep, a bit for each slot, which is set if the slot must stay
 	stored       map[nodes]int  // the number of slots on each set of nodes
 	stuck        map[nodes]bool // the sets to which the last repair could add no node
 	peers        map[message.NodeID]*peer
-	nodeLosses   int    // how often a node was found to have lost its pages
+	nodeLosses   int    // how often a node was found to have lost its pages; store uses it to detect a loss while it was sending
 	needsSweep   bool   // some slots may be unused
-	repairCursor uint32 // the slot at which find continues
+	repairCursor uint32 // the slot at which the search for slots to repair continues
 }
 
 // peer is a node that stores pages for this one.
@@ -255,8 +260,10 @@ func (s *Heaps) candidates(ctx context.Context, i uint32, have nodes, refresh bo
 }
 
 // rank orders nodes for the two copies of a stripe. The first is a node that already has a copy, or else the one that turn selects
-// round-robin. The rest are sorted by how few failure domains (such as zones) they share with the first (RING7). If only some of
-// them are equally best, turn also rotates which of these comes second.
+// round-robin. The rest are sorted by how few failure domains (such as zones) they share with the first (RING7).
+//
+// Among equally good nodes, the one that follows the first in group comes second, so it varies with the first. If only some
+// nodes are equally best, turn also rotates which of these comes second.
 func rank(group []message.Node, turn int, have nodes) []message.Node {
 	if len(group) < 2 {
 		return group
@@ -279,8 +286,8 @@ func rank(group []message.Node, turn int, have nodes) []message.Node {
 	return slices.Insert(rest, 0, group[first])
 }
 
-// replicate stores the pages in parts on further nodes, in parallel, until they have enough copies. have is the nodes that
-// already store them. It returns all nodes that have them now.
+// replicate stores a batch of pages on further nodes, in parallel, until they have enough copies. parts has their bytes, and
+// slots their numbers. have is the nodes that already store them. It returns all nodes that have them now.
 func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
 	const refresh = false
 	rest := s.candidates(ctx, slots[0], have, refresh)
@@ -328,7 +335,9 @@ func (s *Heaps) store(
 		s.mark(slot) // protects it from a sweep that is running now
 	}
 	s.needsSweep = true
-	if on == 0 || s.anyLeaving(on) || s.nodeLosses != nodeLosses { // a node may have restarted after it answered
+	// Fail if no node took the pages, if one that did is stopping, or if some node has restarted meanwhile and may have lost
+	// them.
+	if on == 0 || s.anyLeaving(on) || s.nodeLosses != nodeLosses {
 		return false
 	}
 	publish(taken)
