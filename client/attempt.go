@@ -15,6 +15,13 @@ import (
 // This file sends the attempts of a request (request.go), and waits for their results. The carrier posts each result as an event
 // to the request's queue. An attempt may ask for an ALIVE: a message with which the node confirms at once that it has the
 // request. That lets the client tell a slow node from a dead one.
+//
+// The usual life of an attempt, from top to bottom:
+//
+//	request.send                      adds it to attemptSet.inFlight, and hands it to the carrier
+//	eventQueue.Alive                  the carrier posts its ALIVE, if it has asked for one
+//	eventQueue.Done                   the carrier posts its reply or its error
+//	request.handleEvent (reply.go)    the request's goroutine takes that event, and removes the attempt from inFlight
 
 // attempt is one transmission of a request to a node. It stays in flight when the request moves on to another node. All attempts
 // have the same sequence number, so a late reply is as good as any other.
@@ -62,11 +69,11 @@ func (c eventQueue) post(a attemptEvent) {
 // attemptSet tracks the attempts of one request, and has the queue and the timer on which the request waits.
 type attemptSet struct {
 	inFlight     []*attempt    // oldest first
-	probes       []uint64      // the carrier's IDs of the TEST messages that were sent
+	probes       []uint64      // the carrier's IDs of the TEST messages that probe has sent; request.close abandons them
 	started      int           // the number of attempts started
-	ended        int           // the number of attempts that got a reply or an error
+	ended        int           // the number that got a reply or an error; the others are in flight or were abandoned
 	askedAlive   bool          // an attempt has asked for an ALIVE
-	lastDuration time.Duration // of the last attempt that got a reply
+	lastDuration time.Duration // how long the latest reply took to arrive
 	timePassed   bool          // something was sent or waited for, so request.begin is no longer the current time
 
 	// Storage for the first attempt and for inFlight, so that the usual request allocates nothing.
@@ -133,6 +140,7 @@ func (s *attemptSet) inFlightTo(to message.NodeID) (n int, first, last *attempt)
 }
 
 // settled reports whether the carrier has nothing more to post: all attempts have ended, and none has asked for an ALIVE.
+// request.close reuses a request only then.
 func (s *attemptSet) settled() bool { return s.ended == s.started && !s.askedAlive }
 
 // resetTimer restarts the request's only timer, and returns its channel.
@@ -164,11 +172,11 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 		case event := <-r.attempts.events:
 			t := r.attempts.find(event.tag)
 			reply, redirect := r.handleEvent(ctx, t, event)
-			switch {
+			switch { // the first match counts; unless a case returns, the wait continues
 			case reply != nil:
 				return reply, message.NoNode
 			case t == nil: // its attempt is no longer in flight
-			case t.to == to && event.alive:
+			case t.to == to && event.alive: // this node has confirmed that it has the request
 				delay := r.afterAlive(&w)
 				timer = r.attempts.resetTimer(delay)
 			case t == w.attempt: // the newest attempt at this node was refused, or has failed
@@ -228,7 +236,9 @@ func (r *request) send(to message.NodeID, askAlive bool) *attempt {
 	r.attempts.inFlight = append(r.attempts.inFlight, t)
 	t.id = h.cfg.Carrier.Ask(to, m, r.attempts.events, t.tag)
 
-	if m.Op == message.COMMITPREPARED && r.attempts.started == 1 { // concludeAsync waits until each participant's commit is sent
+	// A side concern of two-phase commit: concludeAsync, which commits the participants in the background, waits until each
+	// commit has been sent once.
+	if m.Op == message.COMMITPREPARED && r.attempts.started == 1 {
 		h.background.unsent.MarkSent(m.Txn, 1)
 	}
 

@@ -83,7 +83,8 @@ func ContentOf[V any](h *Heap, name string, cacheBytes int64) *Content[V] {
 	return tables.ContentOf[V](&h.TableClient, name, cacheBytes)
 }
 
-// These methods make caller a kv.Host.
+// The methods from here to ValidateReads make caller a kv.Host. They give the key-value layer below tables access to the Heap's
+// request numbers and transactions. The interface kv.Host documents them.
 
 func (c caller) Store() *kv.Store       { return &c.h.keys }
 func (c caller) RequestsIssued() uint64 { return c.h.seqs.Issued() }

@@ -131,30 +131,35 @@ type Heap struct {
 	cfg Config
 	id  message.ClientID
 
-	dir          atomic.Pointer[message.Directory] // the cached directory; changes under mu
-	trace        atomic.Pointer[func(Event)]
-	hasSpans     atomic.Bool                    // spans is not empty; changes under mu
-	inDoubt      atomic.Pointer[inDoubtRequest] // the last request with an unknown outcome
-	waitNotified atomic.Bool                    // a request has sent a notice that it is waiting, and has not succeeded since
-	confirming   atomic.Bool                    // refresh is confirming an older directory; this keeps it from recursing
-	homeOverride atomic.Uint32                  // 1 + the ID of the node used instead of cfg.Home, or 0
+	dir          atomic.Pointer[message.Directory] // the cached directory; setDirectory changes it, under mu
+	trace        atomic.Pointer[func(Event)]       // set by SetTrace
+	hasSpans     atomic.Bool                       // the field spans is not empty; changes under mu
+	inDoubt      atomic.Pointer[inDoubtRequest]    // the last request with an unknown outcome, for Again
+	waitNotified atomic.Bool                       // a request has sent a notice that it is waiting, and has not succeeded since
+	confirming   atomic.Bool                       // refresh is confirming an older directory; this keeps it from recursing
+	homeOverride atomic.Uint32                     // 1 + the ID of the node that chooseHome uses instead of cfg.Home, or 0
 
 	keys    kv.Store      // the key-value layer below tables and documents
 	watches *keywatch.Hub // shared with derived Heaps
 
-	mu        sync.Mutex        // guards what follows
+	mu        sync.Mutex        // guards the next three fields
 	freeSpace packing.Estimates // of each company
 	spans     span.Lists        // the cached block lists of allocations that span companies
 	notice    func(string)      // set by SetNotice
 
-	// Deduplication, and the idempotency key if there is one.
-	seqs        sequenceNumbers
+	// Deduplication. A company recognizes a repeated request by the client ID (id) and a sequence number.
+	seqs sequenceNumbers
+
+	// A Heap from New is long-lived. For work that needs a client ID of its own, a short-lived Heap is derived from it. Which of
+	// the following fields are set depends on that work: a call with an idempotency key, one attempt at a transaction
+	// (commitOnce), or a keyed change of the directory (idempotency.Decide).
 	attempt     idempotency.Attempt      // the key and age that a keyed request states in all its messages
 	steps       *txSteps                 // set if this Heap serves one attempt of commitOnce, which retries a transaction
 	key         *idempotency.Key         // of a Heap from Idempotent; nil otherwise
-	commitPoint *idempotency.CommitPoint // set if this Heap makes a keyed change of the directory (idempotency.Decide)
+	commitPoint *idempotency.CommitPoint // set if this Heap makes a keyed change of the directory
 	parent      *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
-	progress    idempotency.Progress     // how many attempts at each transaction commitOnce has seen fail
+
+	progress idempotency.Progress // how many attempts at each transaction commitOnce has seen fail, so that it can skip them
 
 	transfers recentTransfers // lets a series of large reads or writes share one bounds check
 

@@ -56,8 +56,9 @@ func (r *request) suspectOutage(ctx context.Context) {
 	if l == nil {
 		return
 	}
-	locked := r.outcome.leased || r.outcome.blocked.code == message.Timeout // a lease or a transaction is in the way
-	if locked && len(r.route.silent) == 0 {                                 // the company works
+	// If every owner has answered, and only a lease or a transaction is in the way, the company works.
+	locked := r.outcome.leased || r.outcome.blocked.code == message.Timeout
+	if locked && len(r.route.silent) == 0 {
 		return
 	}
 
@@ -116,10 +117,11 @@ func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 	return found
 }
 
-// mayMatch reports whether skipping the unavailable company home may hide allocations from a listing. The parameter only is the
-// listing's filter, or nil: the listing wants the allocations that have a block in a company for which it returns true. A
-// spanning allocation is listed by its home, so mayMatch asks the wanted companies whether they store any block whose home is
-// that company.
+// mayMatch reports whether a listing of allocations may miss some if it skips the company home, which is unavailable.
+//
+// The function only is the listing's filter, and nil selects all companies. The listing wants each allocation that has a block in
+// a selected company. But an allocation that spans companies is listed only by its home, the company of its first block. So even
+// if home is not selected, mayMatch must ask the selected companies whether they store a block whose home it is.
 func (h *Heap) mayMatch(ctx context.Context, home message.CompanyID, only func(message.Company) bool) bool {
 	d := h.directory()
 	if c := d.Company(home); only == nil || c == nil || only(*c) {

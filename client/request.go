@@ -37,8 +37,8 @@ type request struct {
 	attempts attemptSet // the attempts in flight (attempt.go)
 	outcome  outcome    // what is known about the outcome (outcome.go)
 
-	timed     bool               // all its attempts state the request's age; see needsAge
-	planned   *message.Directory // the directory that fence last checked it against; nil if a restore cannot change its meaning
+	timed     bool               // needsAge was true from the start, so every attempt states the request's age
+	planned   *message.Directory // the directory that request.fence last checked it against; nil if a restore cannot affect it
 	endedTxns []message.Txn      // prepared transactions that blocked a read, and had ended at their home companies
 	notified  bool               // the user was told that the request is waiting
 	gaveUp    bool               // it has ended without a reply, so the next slow request need not repeat that notice
@@ -61,8 +61,10 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 	h.assignSeq(m)
 	end := h.run(ctx, company, m)
 	h.releaseSeq(company, m, end.inDoubt())
-	if end.outdated { // a restore has stopped the request
-		h.seqs.Reuse(m.Seq) // a repetition of a keyed request will not send this message, and must use the same numbers
+	// If a restore has stopped the request, give its number back. A repetition of a keyed request begins after the restore and
+	// does not send this message, but its later messages must get the same numbers as those of this call.
+	if end.outdated {
+		h.seqs.Reuse(m.Seq)
 	}
 	return end.answer()
 }
@@ -209,8 +211,15 @@ func (r *request) run(ctx context.Context) result {
 	}
 }
 
-// fence writes into the message which restore of the heap the client knows of, so that a node refuses it after a later restore.
-// It fails if the client has already learned of a restore that invalidates the request's names, tables or command.
+// fence protects the request against a restore of the heap, after which an address or a key in it may mean something else. Such a
+// value can come from three places, and each has its own check:
+//
+//   - an earlier step of the caller's command, if the command has several (commandFence);
+//   - a name that the command has looked up (CheckNames);
+//   - the table definitions in the directory r.planned, with which keys were encoded (CheckTables).
+//
+// fence fails if the cached directory shows a restore that has invalidated one of them. Otherwise it writes the last known
+// restore into the message, so that a node refuses the message if there has been a later one.
 func (r *request) fence() error {
 	d := r.h.directory()
 	commandErr := r.commandFence().Check(d)
@@ -358,21 +367,24 @@ func (r *request) notifyIfSlow() {
 	}
 }
 
-// needsAge reports whether retries must state the request's age, and the cluster is known to accept one. A company that may have
-// evicted the first reply can then refuse a retry, instead of applying it again.
+// needsAge reports whether the attempts must state the request's age. A company stores replies for deduplication, but may evict
+// them. The age lets it refuse a retry whose first reply it may have evicted, instead of applying the request again. That matters
+// for operations that must be applied at most once, and requires a data format that accepts an age.
 func (r *request) needsAge() bool {
 	return evicted.AtMostOnce(r.m.Op) && r.h.directory().Format() >= message.AttemptFormat
 }
 
-// currentAge returns the message.Attempt, which includes the request's age, for a transmission that is sent now. The age stays 0
-// until the request may have been applied.
+// currentAge returns the field Attempt for a transmission that is sent now. That field has the request's age, which is the time
+// since it was first sent. The age stays 0 until the request may have been applied. It is not 0 to begin with if the caller has
+// made earlier attempts under the same idempotency key.
 func (r *request) currentAge() message.Attempt {
 	stated := r.m.Attempt
 	if !r.timed {
 		if !r.needsAge() {
 			return stated
 		}
-		// The client has learned of an upgrade while it was retrying, so Heap.request has not set the metadata of a derived Heap.
+		// Compatibility: the client has learned of a format upgrade while it was retrying. Do what Heap.request does for a
+		// request that is timed from the start.
 		if r.h.parent != nil {
 			stated = r.h.attempt.At(r.begin)
 		}

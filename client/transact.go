@@ -21,6 +21,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file runs a transaction that is given as data. Tx.fill turns its checks and changes into the items of a Tx, in the same
+// order, and Heap.commitOnce (txsteps.go) commits those.
+//
+// Two kinds of retry are involved:
+//
+//   - An attempt is one try at committing. commitOnce makes another one if a different transaction has blocked it.
+//   - A repetition is another call of Transact with the same idempotency key. It replays the attempts of the first call, and the
+//     companies answer with the replies that they have stored. So it changes nothing again, and must return the same result.
+
 // Transaction is a transaction as lists of checks and changes, for callers that cannot pass a function to Atomically.
 type Transaction struct {
 	If []TxCheck  // all must hold
@@ -72,7 +81,7 @@ type TxResult struct {
 	Address *message.Addr `json:"address,omitempty"`        // of memory
 	Key     string        `json:"key,omitempty"`            // of a table
 	Version uint64        `json:"version,omitempty,string"` // the key's new version; 0 if it was removed or has been changed since
-	item    int           // 1 + the index of the item that sets the key
+	item    int           // 1 + the index in Tx.items of the item that sets the key, or 0 if none does; for fillVersions
 }
 
 // FailedCheck is the error of a transaction in which a check failed. Its code is Conflict.
@@ -118,10 +127,12 @@ const (
 // errRecalled ends the attempts of a transaction whose result the directory has.
 var errRecalled = errors.New("the transaction has already committed")
 
-// transact runs a transaction. A repetition of a keyed transaction must return the same result as the first call. Usually it
-// rebuilds that result from the replies that the companies have stored. That does not work after many attempts, or if the result
-// depends on reads: of key versions, or of the blocks of a spanning allocation. In those cases the result is pinned in the
-// directory.
+// transact runs a transaction in three steps: it commits, turns a failure into the caller's error, and completes the result.
+//
+// A repetition usually rebuilds the first call's result from the replies that the companies have stored. In three cases it
+// cannot: the attempts are too many to replay, the result has versions of keys, or an address is in a spanning allocation. The
+// last two may depend on reads, whose replies are not stored. In these cases transact pins (stores) the result in the directory,
+// from where a repetition can recall it.
 func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult, err error) {
 	id := idempotency.NewID()
 	if h.key != nil {
@@ -143,9 +154,9 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	// commitOnce calls the function once for each attempt, with a new Tx. After several attempts, a repetition asks the directory
 	// for the result instead of replaying the rest.
 	attempts := 0
-	spanned := false // an attempt has met a spanning allocation
-	epoch := h.directory().Epoch
-	var last *txSteps // what the companies have replied to the latest attempt
+	spanned := false             // an attempt has met a spanning allocation, which is known only once that attempt is over
+	epoch := h.directory().Epoch // to detect later that the directory has changed
+	var last *txSteps            // what the companies have replied to the latest attempt
 	tx, err := h.commitOnce(ctx, id, h.attempt, func(tx *Tx) (err error) {
 		if last != nil && last.spanned {
 			spanned = true
@@ -160,11 +171,12 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	})
 	spanned = spanned || last.spanned
 
-	// Turn a failure into the caller's error.
-	failed := tx.failedCheckIndex() // an index into tx.items, which begins with the checks of t.If
+	// Turn a failure into the caller's error. The first matching case counts. tx.items begins with the checks of t.If, so a
+	// failed item after those is one that a change has added.
+	failed := tx.failedCheckIndex() // an index into tx.items
 	switch {
 	case err == nil:
-	case errors.Is(err, errRecalled), spanned && recalled(): // out has the result of an earlier call
+	case errors.Is(err, errRecalled), spanned && recalled(): // recalled has put an earlier call's result in out
 		return out, nil
 	case h.key != nil && errors.As(err, new(blockedError)): // time ran out, but another repetition may still commit
 		return transactResult{}, kv.StillBlocked(err)
@@ -173,7 +185,8 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	case failed < len(t.If):
 		return transactResult{}, &FailedCheck{failed, tx.checkFailure(ctx, t.If[failed])}
 	case slots.IsMarker(tx.items[failed].Key): // the check that the table still exists
-		if h.key == nil && rpc.CurrentDirectory(ctx, caller{h}).Epoch > epoch { // the name may belong to a new table
+		// If the cached directory was out of date, the name may belong to a new table now, so start again.
+		if h.key == nil && rpc.CurrentDirectory(ctx, caller{h}).Epoch > epoch {
 			return h.transact(ctx, t)
 		}
 		dropped := message.Errorf(message.Missing, "a table that the transaction uses has been dropped; nothing was changed")
@@ -203,9 +216,10 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	return out, nil
 }
 
-// fillVersions fills in the versions of the keys that were set. Each company reports the version of the last key that it has
-// set, and its earlier keys have the preceding numbers. Without that report, as in data format 5, the key is read back. If its
-// value has been changed since, its version is unknown.
+// fillVersions fills in the new versions of the keys that were set. Each company reports only the version of the last key that it
+// has set. Its earlier keys have the preceding numbers: if it has set three keys and reports 12, they have 10, 11 and 12.
+//
+// Without that report, as in data format 5, the key is read back. If its value has been changed since, its version is unknown.
 func (tx *Tx) fillVersions(results []TxResult) {
 	tx.h.steps.mu.Lock()
 	newest := maps.Clone(tx.h.steps.lastVersion)

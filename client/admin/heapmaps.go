@@ -18,6 +18,9 @@ import (
 // This file reads the data for the allocations graph. A company's map (heapmap.Map) lists the ranges of blocks in it. A node has
 // to scan the company's blocks to produce one, so the client caches each map, and reads it again only if a new picture of the
 // cluster shows that the company has applied more log entries or has another leader.
+//
+// Each picture leads to one call of refresh, which is a round. A round starts the reads that are due, and waits for them only
+// briefly. A read that takes longer continues in the background, and a later round returns its map.
 
 const (
 	// mapTimeout limits the reading of one company's map.
@@ -56,9 +59,9 @@ type mapVersion struct {
 // cachedMap is the last map that was read of a company, and how current it is.
 type cachedMap struct {
 	*heapmap.Map            // nil until a read succeeds
-	have         mapVersion // the version of Map
-	want         mapVersion // the version in the latest picture
-	behindSince  time.Time  // when have and want were first seen to differ after a read
+	have         mapVersion // the version of Map; set by readNode
+	want         mapVersion // the version in the latest picture; set by startReads. Map is current if this equals have.
+	behindSince  time.Time  // when a round first saw have and want differ since the last read; zero if none has
 
 	// changedIn is the round in which Map.Last, the company's latest change, was seen to advance. Rounds order the changes of
 	// different companies, which share no clock.
@@ -105,8 +108,8 @@ func (r *mapReader) refresh(ctx context.Context, s picture.State) map[message.Co
 	return all
 }
 
-// startReport has the home node report the preallocated blocks that it has handed out, so that the maps include them. The channel
-// is closed when that is done, or at once if a report is already running.
+// startReport has the user's node tell the companies which preallocated blocks it has handed out, so that the maps include them.
+// The channel is closed when that is done, or at once if a report is already running.
 func (r *mapReader) startReport(ctx context.Context) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -19,6 +19,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file serves two kinds of log. RaftLogs compares the Raft logs of one company's replicas. Log lists the operations that the
+// companies have applied, and reads those of each company from one replica.
+
 // OnNode returns a context in which a Heap sends its requests for memory and keys to one node, without redirects or failover. They
 // fail with Unavailable unless that node leads their company. SQL, Log, Stats and the election history come from that node alone.
 // Names and tables are looked up as usual.
@@ -122,6 +125,7 @@ func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory,
 		if l := v.Leader(); l != nil {
 			leader = &l.Node
 		}
+		// If there is a leader that can reach a majority, the link to it decides. Otherwise r itself must reach a majority.
 		cutOff := !slices.Contains(electable, r.Node)
 		if leader != nil && slices.Contains(electable, *leader) {
 			toLeader := [2]message.NodeID{r.Node, *leader}
@@ -282,6 +286,7 @@ func (ac AdminClient) assignLogSources(
 			continue
 		}
 
+		// No owner of c has answered. That is an error only if the caller has asked for just this company.
 		switch {
 		case all && fixed: // one node need not have every company
 		case all:

@@ -45,6 +45,7 @@ func (r *RegisterRecovery) extent() string {
 	return text
 }
 
+// loses tells the user, before the recovery, what it would lose.
 func (r *RegisterRecovery) loses() string {
 	if r.Refused != "" {
 		return fmt.Sprintf("Registers have lost their quorum too, but will not be recovered: %s.", r.Refused)

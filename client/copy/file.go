@@ -30,9 +30,23 @@ import (
 //
 //	synced  8 bytes: the offset up to which the file was synced when the record was written
 //	name    a byte with its length, and a document's name, NAMESPACE/, or nothing
-//	rest    a step of the document (internal/core/documents/offline); if empty, the name is forgotten; without a name, the cluster's ID
+//	rest    the remaining bytes
 //
-// Corruption after the last synced offset is a torn write that was never acknowledged, and is truncated.
+// The name and the rest determine what a record means:
+//
+//	name          rest          meaning
+//	none          text          the ID of the cluster that the documents belong to
+//	NAMESPACE/    one byte      the whole namespace is watched
+//	NAMESPACE/ID  a step        one transition of the document's state (internal/core/documents/offline)
+//	either name   empty         the namespace or document is forgotten
+//
+// A document's state is the result of its steps, in order. There are two ways to read them. To replay a step is to decode and
+// apply it. To skim it is to take only an outline from it, which is faster, but possible only if the step has the whole
+// document. A checkpoint is a step that has a document's entire state, so the steps before it are obsolete. Compaction rewrites
+// the file with one checkpoint for each document.
+//
+// The field synced tells a crash from corruption. If a later record says that a damaged one had been synced, the file is corrupt.
+// Otherwise the damage is a torn write that was never acknowledged, and the file is truncated there.
 const (
 	version1        = "dmalloc copy 1\n"
 	headerSize      = 12
@@ -63,20 +77,26 @@ type file struct {
 
 	syncing sync.Mutex // group commit: one caller syncs for all that are waiting. It is locked before mu.
 
-	mu             sync.Mutex // guards what follows
-	docs           map[string]*entry
-	spaces         map[string]bool // namespaces that are watched as a whole
-	cluster        string
-	used           int   // the live bytes: the sum of entry.needed, which estimates the size of a compacted file
+	mu sync.Mutex // guards what follows
+
+	// What the records say.
+	docs    map[string]*entry // by name; index.go declares entry
+	spaces  map[string]bool   // namespaces that are watched as a whole
+	cluster string            // the cluster's ID
+
+	// When to compact: see needsCompaction.
+	used           int   // the live bytes: the sum of each document's entry.needed, which estimates the size of a compacted file
 	nextCompaction int64 // after a failed compaction, the file size at which to try again
-	f              *os.File
-	size           int64 // the offset at which the next record is written
-	synced         int64 // the offset up to which the file is durable
-	broken         error // a sync has failed, so the content on disk is unknown
-	closed         bool
+
+	// The file on disk.
+	f      *os.File
+	size   int64 // the offset at which the next record is written
+	synced int64 // the offset up to which the file is durable; at most size
+	broken error // if set, every append and sync returns it: the content on disk is unknown after a failure, or the file is closed
+	closed bool  // Close has been called
 }
 
-// openFile opens or creates a file, and reads it.
+// openFile opens or creates a file, and reads it. If repair is set, it skips corrupt records instead of failing.
 func openFile(path string, repair bool) (*file, error) {
 	j := &file{
 		path:   path,
@@ -140,7 +160,7 @@ func (j *file) open(repair bool) (err error) {
 	}
 
 	j.size = int64(len(version1))
-	// index is fast, because it decodes few records, but it works only for an intact file.
+	// Try index (index.go) first. It is fast, because it skims what it can, but it works only for an intact file.
 	if err := j.index(); err != nil {
 		return j.replayAll(repair)
 	}
@@ -231,7 +251,8 @@ func split(payload []byte) (name, rest []byte, err error) {
 	return payload[nameOffset:nameEnd], payload[nameEnd:], nil
 }
 
-// replay applies a record to the state in memory. If it is a step, its document must not be an outline.
+// replay applies a record to the state in memory. If it is a step, its document must not be an outline. The table at the top of
+// this file lists the kinds of records.
 func (j *file) replay(payload []byte) error {
 	text, rest, err := split(payload)
 	if err != nil {
@@ -266,7 +287,8 @@ func newDocument(name string) *offline.Copy {
 	return offline.New(id)
 }
 
-// record notes that the file has a step of size bytes, whose result is the document x.
+// record updates the entry of a document after the step s has been written or replayed. x is the resulting state, and size is the
+// length of the step's record in bytes.
 func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
 	e := j.docs[name]
 	if e == nil {
@@ -274,9 +296,10 @@ func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
 		j.docs[name] = e
 	}
 
-	// The next Open can skim a step (take only an outline from it) instead of replaying it, if the step contains the whole
-	// resulting document. That is true of a checkpoint (Kept). It is also true of a whole document from the cluster (Heard), if
-	// the earlier steps need no replay. e.replays tells Close which documents need a checkpoint.
+	// Set e.replays, which says that the next Open would have to replay this document's steps. Close uses it to choose the
+	// documents to checkpoint. A replay is unnecessary if the document is at rest and this step can be skimmed. That is true of a
+	// checkpoint (the kind Kept). It is also true of a whole document that the cluster has sent (the kind Heard), provided that
+	// the earlier steps need no replay.
 	heardWhole := s.Kind == offline.Heard && x.Document == s.Document && !e.replays
 	skimmable := s.Kind == offline.Kept || heardWhole
 	e.doc = x
@@ -286,7 +309,7 @@ func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
 	}
 }
 
-// use sets the number of live bytes of a document.
+// use sets e.needed, the number of a document's bytes that a compaction would keep, and updates their total.
 func (j *file) use(e *entry, size int) {
 	j.used += size - e.needed
 	e.needed = size
@@ -419,7 +442,8 @@ func (j *file) appendStep(name string, x *offline.Copy, s *offline.Step) (end in
 	return end, j.needsCompaction(), nil
 }
 
-// Forget, Follow and Belong implement Keeper. Each appends one record, and does not sync it.
+// Forget, Follow and Belong implement Keeper. Forget removes a document or a namespace, Follow records that a whole namespace is
+// watched, and Belong records the cluster's ID. Each appends one record, and does not sync it.
 
 func (j *file) Forget(name string) error {
 	j.mu.Lock()

@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// The copy lists the watched namespaces to learn which documents exist, and at which versions. To avoid transferring what it
+// already knows, it divides each namespace into spans of IDs, asks the cluster whether each span is as the copy has it (compare),
+// and fetches only the others (listSpan).
+
 // comparer is an Upstream that can confirm a part of a listing without transferring it. *client.Heap and *Web are comparers.
 type comparer interface {
 	SameDocuments(ctx context.Context, ns, from, before string, rows []client.DocumentRow) (bool, error)

@@ -54,19 +54,21 @@ const DataVersion = directory.Latest
 // Config describes the cluster to start. A zero field takes its value from the data directory if the cluster exists, and
 // otherwise from the Default constants.
 type Config struct {
+	// The size of the cluster and its Raft settings. An existing cluster refuses most changes of these (checkImmutable).
 	Nodes                int
-	Replicas             int    // owners (replicas) per company
-	Companies            int    // not counting the directory; the default is ring.Companies
-	RegisterReplicas     int    // replicas per register
-	Signed               *bool  // registers tolerate Byzantine replicas
-	Memory               uint64 // bytes per node
-	Tick                 int    // the unit of Raft's timing, in ms
-	Election             int    // Raft's election timeout, in ticks
-	Heartbeat            int    // Raft's heartbeat interval, in ticks
-	LogShards, Executors int    // Raft engine settings, fixed at creation
-	Topology             []message.Edge
-	Learn                bool // create a cluster for watching Raft: one company, and timing that a person can follow
+	Replicas             int            // owners (replicas) per company
+	Companies            int            // not counting the directory; the default is ring.Companies
+	RegisterReplicas     int            // replicas per register
+	Signed               *bool          // registers tolerate Byzantine replicas
+	Memory               uint64         // bytes per node
+	Tick                 int            // the unit of Raft's timing, in ms
+	Election             int            // Raft's election timeout, in ticks
+	Heartbeat            int            // Raft's heartbeat interval, in ticks
+	LogShards, Executors int            // Raft engine settings, fixed at creation
+	Topology             []message.Edge // the direct links between nodes; nil: a full mesh
+	Learn                bool           // create a cluster for watching Raft: one company, and timing that a person can follow
 
+	// Where the nodes run, listen and store their files.
 	Hosts []Host                   // nil: this machine
 	Bind  func(host string) string // a host's listen address; nil: loopback if all hosts are local, else the host's name
 	// Listen is a name or address of this machine on which the nodes of a one-machine cluster listen. It replaces Bind.
@@ -78,6 +80,7 @@ type Config struct {
 	DefaultPorts bool
 	Data         string // data directory of a persistent cluster; empty: a temporary one
 
+	// How the launcher starts host agents and nodes.
 	RemoteShell   string   // such as ssh; split at spaces, and run as RemoteShell HOST RemoteBinary warden
 	RemoteBinary  string   // empty: Binary's path
 	Binary        string   // empty: this program
@@ -85,8 +88,8 @@ type Config struct {
 	HostAgentArgs []string // arguments that run it as a host agent; nil: "warden"
 
 	Control string // address of the launcher's control port, passed to the nodes
-	Debug   bool
-	Restart bool // restart nodes that crash
+	Debug   bool   // passed to the nodes
+	Restart bool   // restart nodes that crash
 	// Restoring marks a new cluster as unfinished until Restored is called. It also replaces an unfinished cluster in Data.
 	Restoring bool
 	Drills    bool // allow faults that can damage data, even in a persistent cluster
@@ -104,6 +107,9 @@ type Config struct {
 	// StartTimeout is how long Start waits for any node to make progress; 0 means DefaultStartTimeout. After that, a new cluster
 	// fails to start, and an existing one continues without the nodes that are not ready.
 	StartTimeout time.Duration
+
+	// The hooks up to FaultPlanner connect the launcher to its caller. The first three report what happens. The others give the
+	// launcher access to the running cluster.
 
 	Progress func(Progress) // reports the progress of Start, on its goroutine
 	Notice   func(string)   // reports asynchronous events to the user; must not block
@@ -305,7 +311,7 @@ func (c *Config) newSettings() (message.Settings, error) {
 			s.Election, s.Heartbeat, minElection)
 	}
 
-	// Every company needs some memory, except for the first, which is the directory.
+	// Check that the memory is enough for every company to get some. Company 0, the directory, needs none.
 	for _, company := range ring.Plan(s, nil).Companies[1:] { // Plan computes the initial directory
 		if company.Capacity == 0 {
 			companies := plural.Count(s.Companies, "company")

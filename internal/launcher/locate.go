@@ -73,8 +73,12 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 	return hosts, nil
 }
 
-// confirmHosts refuses a hostfile that places the nodes on hosts that do not have their files. It tolerates a minority of nodes
-// without files on hosts that were replaced one for one, because `revive --wipe` needs a running cluster.
+// confirmHosts refuses a hostfile that places the founders on hosts that do not have their files. hosts has their new places, and
+// l.state.Hosts their original ones.
+//
+// There is one exception, for machines that were replaced with empty ones. Their nodes need `revive --wipe`, which works only in
+// a running cluster. So a node may lack its files if no other host has them, its new host runs the same nodes as the old one, and
+// only a minority of the founders lack their files.
 func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, hosts map[message.NodeID]string) error {
 	var used []string
 	for _, id := range founders {

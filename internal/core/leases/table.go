@@ -87,6 +87,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 	var own []Lease
 	for l := range t.Overlapping(want.First, want.Pages) {
 		switch {
+		// A node's own lease can be replaced only as a whole, and not by a weaker one.
 		case l.Node == want.Node && (!want.Covers(l.First, l.Pages) || want.weaker(l)):
 			out.Code = message.InvalidArgument
 			out.Conflicts = []Lease{l}

@@ -11,14 +11,18 @@ import (
 	"dmalloc/message"
 )
 
+// A node's STATUS lists the parts of snapshots that it should store and does not (SNAPSHOTS7). This file keeps a record in memory
+// for each snapshot, so that a STATUS need not read the store. trackList creates and deletes the records, noteStored and
+// noteFetch update them, and missing builds the report.
+
 // copyGrace is how long a running node may lack a new snapshot before that counts as a problem. A snapshot is listed as soon as
 // a majority has it, so without this delay, every new snapshot would briefly make the cluster's status degraded.
 const copyGrace = 30 * time.Second
 
 // localCopy is what this node has of one snapshot. It is kept in memory, because every STATUS needs it.
 type localCopy struct {
-	parts []message.CompanyID              // nil until the manifest has been read
-	roots map[message.CompanyID]image.Name // of the parts that are stored
+	parts []message.CompanyID              // all parts of the snapshot; nil until the manifest has been read
+	roots map[message.CompanyID]image.Name // the root chunk of each part that is stored here
 	store *chunkstore.Store                // knows whether those parts are intact
 	due   time.Time                        // when copyGrace ends; zero if the snapshot gets none
 	fetch service.Fetch                    // the outcome of the attempts to complete the copy

@@ -22,45 +22,60 @@ import (
 	"dmalloc/message"
 )
 
-// Service stores and serves one node's share of the heap's snapshots.
+// Service stores and serves one node's share of the heap's snapshots. This file has its state, opens its store, and has its main
+// goroutine, run, which writes the cuts and reconciles. Most groups of fields belong to another file, which their comment names.
 type Service struct {
 	host  service.Host
 	cfg   Config
 	queue chan pendingCut // the cuts that run has yet to write
 	wake  chan struct{}   // asks run to reconcile; capacity 1
 
-	storeMu         sync.Mutex          // guards the next three fields; not mu, because opening a store after a crash takes long
-	opened          *chunkstore.Store   // nil until first use
-	damaged         []*chunkstore.Store // those that have been set aside
-	searchedDamaged bool                // openSetAside has run
+	// The chunk store. It has a lock of its own, because opening it after a crash takes long.
+	storeMu         sync.Mutex          // guards the next three fields
+	opened          *chunkstore.Store   // the store in use; nil until openStore is first called
+	damaged         []*chunkstore.Store // earlier stores, which were corrupt and have been set aside (setaside.go)
+	searchedDamaged bool                // openSetAside has looked for those on the disk
 
-	work atomic.Uint64 // the store's progress counter; read without storeMu, which is held while the store opens
+	// work is a counter that the store raises as it works. Clients poll it to see progress (SNAPSHOTS6). It is read without
+	// storeMu.
+	work atomic.Uint64
 
-	mu      sync.Mutex            // guards what follows
-	results map[cutID]*cutResult  // the outcomes of recent cuts, and the requests that wait for them
-	recent  map[string]protection // the labels that garbage collection must spare
-	// removals holds the labels that the current garbage collection may delete. Whichever of the collector and
-	// protectLabel uses a label's Once first decides whether it is deleted.
-	removals      map[string]*sync.Once
-	awaited       map[uint64]time.Time      // by token: when a client last said that it waits for the snapshot
-	stored        map[uint64]storedManifest // by token: the manifests that clients have recently stored
-	measured      *measurement              // the latest measurement of the snapshots' sizes; nil before the first
-	copies        map[string]*localCopy     // by snapshot ID: what this node has of it
-	current       bool                      // copies has every snapshot from before this node's start, so any other is new
-	verifications map[string]*verification  // by snapshot ID, or message.AllSnapshots
-	seen          message.Directory         // the fields of the latest directory that reconcile may depend on
+	mu sync.Mutex // guards the fields from results to seen
+
+	// Snapshots that are being taken (cut.go), each identified by its client's token.
+	results map[cutID]*cutResult // the outcomes of recent cuts, and the requests that wait for them
+
+	// Garbage collection (gc.go), by the name of a label.
+	recent map[string]protection // the labels that this process has recently written, and that the collector must spare
+	// removals holds the labels that the current garbage collection may delete. The collector and protectLabel, which a writer of
+	// the label calls, race for the label's Once. If protectLabel wins, the label stays. Otherwise it waits for the deletion.
+	removals map[string]*sync.Once
+
+	// Clients that are finishing a snapshot (cut.go), by token.
+	awaited map[uint64]time.Time      // when the client last polled; its cuts are kept for cutTTL after that
+	stored  map[uint64]storedManifest // the manifest that it has stored, so that a cut that is written later can be cleaned up
+
+	measured *measurement // the latest measurement of the snapshots' sizes (measure.go); nil before the first
+
+	// The report of missing parts (copies.go).
+	copies  map[string]*localCopy // by snapshot ID: what this node has of it
+	current bool                  // copies has every snapshot from before this node's start, so any other is new
+
+	verifications map[string]*verification // readings of all chunks of a snapshot (verify.go), by its ID or message.AllSnapshots
+	seen          message.Directory        // the last directory that onDirectory saw, less what reconcile ignores
 
 	values valueSizes // measures the tables, documents and registers in snapshots
 
-	resumeMu sync.Mutex // taken before mu
+	// After a restart, resumeProtection (gc.go) protects the snapshots that were stored but not yet listed.
+	resumeMu sync.Mutex // guards resumed; taken before mu
 	resumed  bool       // resumeProtection has succeeded
 
 	previous map[message.CompanyID]*company.ChunkCache // each company's last cut, to skip unchanged chunks; used only by run
-	uploads  uploadTable                               // the snapshots that clients are loading from files
-	plan     plan                                      // the state of scheduled snapshots and backups
-	patrol   patrol                                    // the state of the periodic search for damage
-	repairs  repairState
-	logged   *message.Directory // whose snapshots have been logged; used only by runSchedule
+	uploads  uploadTable                               // the snapshots that clients are loading from files (upload.go)
+	plan     plan                                      // the state of scheduled snapshots and backups (schedule.go)
+	patrol   patrol                                    // the state of the periodic search for damage (patrol.go)
+	repairs  repairState                               // what reconcile remembers about damage (repair.go); used only by run
+	logged   *message.Directory                        // the last one whose new snapshots were logged; used only by runSchedule
 }
 
 // Config is what the service needs from its node besides [service.Host]. All functions are required.

@@ -11,26 +11,32 @@ import (
 // reserveDivisor makes each of a pool's two reserves a quarter of its limit.
 const reserveDivisor = 4
 
-// pool shares a limited resource among callers (WEB11).
+// pool shares a limited resource among callers (WEB11): slots for requests or streams, or bytes of memory. A caller is a token
+// together with an IP address. What one request holds is its share, and a share that is not empty is a holder.
 //
-//	0                       limit       +1/4        +1/2
-//	├── anybody ──────────────┼── other ──┼── other ──┤
-//	                           addresses     tokens
+//	0                       limit           +1/4            +1/2
+//	├── anybody ──────────────┼── address ────┼── token ──────┤
+//	                              reserve         reserve
 //
 // A single caller may use the whole limit, because it may be a proxy for many users. Beyond the limit are two reserves, which
-// keep that caller from starving the others. The first admits a caller that holds little at its address. The second admits a
-// caller whose token holds little in total.
+// keep that caller from starving the others. An amount is light if it is less than half of one reserve. The address reserve
+// admits a caller whose own holding is light. The token reserve admits it only if its token's holding, at all addresses, is
+// light.
 //
-// A request that still does not fit either fails or waits in a queue. It may also evict a holder that has been blocked for
-// longer than the grace period, for example because its sender has stopped in the middle of the body.
+// A share can grow in three ways:
 //
-// A caller is a token together with an address. It is light if it holds little, which is less than half of one reserve.
+//	tryGrow   succeeds if the amount fits now, and otherwise fails
+//	displace  for slots, after tryGrow has failed: evicts a blocked request, and takes over its share
+//	grow      for memory: waits in the queue, and evicts blocked requests meanwhile
+//
+// To evict a request is to abort it. That is allowed only once it has been blocked for longer than the grace period, for example
+// because its sender has stopped in the middle of the body.
 type pool struct {
 	limit int64
 	grace time.Duration // how long a holder may be blocked before it can be evicted
 
-	mu        sync.Mutex // guards the fields below, and the fields of all shares
-	used      int64
+	mu        sync.Mutex            // guards the fields below, and the fields of all shares
+	used      int64                 // the sum of all shares
 	byToken   map[*credential]int64 // what each token holds, at all addresses
 	byCaller  map[identity]int64    // what each token holds at each address
 	holders   []*share              // in no order
@@ -42,10 +48,10 @@ type pool struct {
 type share struct {
 	pool    *pool
 	request *request
-	size    int64
-	index   int           // in holders, while size > 0
-	want    int64         // the size that it waits for
-	granted chan struct{} // closed when it has that size
+	size    int64         // what it holds; only pool.resize changes it
+	index   int           // its position in pool.holders, while size > 0
+	want    int64         // while it is in pool.queue: the total size that it waits for
+	granted chan struct{} // pool.dispatch closes it when the share has that size
 }
 
 func newPool(limit int64, grace time.Duration) *pool {
@@ -228,10 +234,13 @@ func (p *pool) dispatch() {
 
 // overdraft returns the index in the queue of a share that may exceed the limit, or -1.
 //
-// Shares grow while their bodies arrive, so the shares in the queue could together hold everything and wait for each other. To
-// prevent that deadlock, one share at a time is granted as if the other queued shares held nothing. That is p.overdrawn if there
-// is one, and otherwise the oldest. The same rule admits a request that is larger than the whole limit, once no other one is
-// active.
+// Shares grow while their bodies arrive, so the shares in the queue could together hold everything and wait for each other. For
+// example, with a limit of 10, two shares hold 5 each and both want 6. To prevent that deadlock, one share is granted as if the
+// other queued shares held nothing. The same rule admits a request that is larger than the whole limit, once only queued shares
+// hold anything.
+//
+// There is only one candidate. If a share has already been granted in this way, it is that one, p.overdrawn. Otherwise it is the
+// oldest in the queue.
 func (p *pool) overdraft() int {
 	active := p.used // what the shares outside the queue hold
 	for _, s := range p.queue {
@@ -283,14 +292,15 @@ func (p *pool) victim(caller identity, alsoQueued bool) (best *share) {
 	var bestSince time.Time
 	cutoff := time.Now().Add(-p.grace)
 	for _, s := range p.holders {
+		// A request is working, waiting for its sender or receiver, or queued for memory. since is when it last made progress.
 		doing, since, evicted := s.request.state()
 		blocked := doing != working && (doing != queued || alsoQueued)
 		if evicted || !blocked || since.After(cutoff) {
 			continue
 		}
 
-		// A holder that has less than the caller is safe. There is an exception within one token, if the caller holds little at
-		// its own address.
+		// The caller may not evict from another caller that holds less than it does, unless both have the same token and the
+		// caller's own holding is light.
 		who := s.request.caller
 		if p.compare(who, caller) < 0 {
 			lightOnSameToken := who.token == caller.token && p.light(p.byCaller[caller])

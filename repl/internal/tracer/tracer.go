@@ -41,21 +41,23 @@ type Cluster interface {
 // Dialer connects directly to a node. The caller calls close once.
 type Dialer func(ctx context.Context, n message.NodeID) (a Asker, close func(), err error)
 
-// Tracer collects the events of one command.
+// Tracer collects the events of one command. The shell calls Start, runs the command, and calls Finish. Events come from two
+// sources, which build merges: the shell's own client passes its messages to Observe, and poll fetches those of the nodes. A
+// follower is the state of that fetching for one node, and has nothing to do with Raft.
 type Tracer struct {
 	cluster   Cluster
 	dial      Dialer
-	directory *message.Directory
-	host      string      // the name of the shell's machine; nodes on the same one share its clock
-	epoch     time.Time   // the base from which now measures, on the monotonic clock
-	beginUS   int64       // when the command began, in Unix microseconds; 0 during the first round of polls
-	nodes     []*follower // the state of fetching from each node; only one goroutine at a time polls each of them
-	stop      func()      // ends the polling, and waits for it
+	directory *message.Directory // as of the last call of learnNodes
+	host      string             // the name of the shell's machine; nodes on the same one share its clock
+	epoch     time.Time          // the base from which now measures, on the monotonic clock
+	beginUS   int64              // when the command began, in Unix microseconds; 0 during the first round of polls
+	nodes     []*follower        // the state of fetching from each node; only one goroutine at a time polls each of them
+	stop      func()             // ends the polling, and waits for it
 
 	mu      sync.Mutex                  // guards the fields below
 	shell   []trace.Event               // the events of the shell's own client
 	pending map[requestKey][]message.Op // the shell's requests that await replies, oldest first
-	total   int                         // events so far
+	total   int                         // the events so far, of the shell and all nodes; only the first maxEvents are kept
 }
 
 // requestKey matches a reply to its request.
@@ -78,7 +80,7 @@ func Start(ctx context.Context, c Cluster, dial Dialer) *Tracer {
 	ctx, cancel := context.WithCancel(ctx)
 	var polling sync.WaitGroup
 	for _, f := range t.nodes {
-		f.missed = 0 // from before the command
+		f.missed = 0 // events that the node dropped before the command began are no gap in the trace
 		polling.Go(func() {
 			for wait.Sleep(ctx, pollInterval) {
 				t.poll(ctx, f)
@@ -183,11 +185,11 @@ func (t *Tracer) admit(n int) int {
 // ElectionTimeout returns the shortest time after which a follower of this cluster suspects its leader.
 func (t *Tracer) ElectionTimeout() time.Duration { return t.directory.Settings.ElectionTimeout() }
 
-// settle polls until the command's effects have ended, or ctx does, and returns the trace. quiet is how long the cluster may
-// pause between two effects.
+// settle polls until the command's effects have ended, or ctx does, and returns the trace. An effect is a new step in the trace.
 //
-// The effects of a fault begin only when a timer fires: a heartbeat, or an election timeout, which is randomized up to twice its
-// minimum. settle therefore waits three quiet periods for a first effect, and two after each new one. It gives up after three quiet
+// For most commands quiet is 0, and settle ends at the first poll that finds nothing new and nothing pending. But the effects of
+// a fault begin only when a timer fires, so quiet is then the election timeout, which Raft randomizes up to twice that value.
+// settle therefore waits three quiet periods for a first effect, and two after each new one. It gives up after three quiet
 // periods plus maxSettle.
 func (t *Tracer) settle(ctx context.Context, quiet time.Duration) trace.Trace {
 	result := t.build()
@@ -232,7 +234,7 @@ func (t *Tracer) Finish(ctx context.Context, quiet time.Duration) trace.Trace {
 	}
 
 	for _, why := range slices.Sorted(maps.Keys(gaps)) {
-		result.Notes = append(result.Notes, fmt.Sprintf(why, strings.Join(gaps[why], ", ")))
+		result.Notes = append(result.Notes, fmt.Sprintf(why, strings.Join(gaps[why], ", "))) // why has a %s for the names
 	}
 	if full := t.admit(1) == 0; full { // tests whether one more event would fit
 		result.Notes = append(result.Notes, fmt.Sprintf("the trace ends early, at its limit of %d events; trace a shorter command, or a less busy cluster", maxEvents))

@@ -8,16 +8,31 @@ import (
 	"dmalloc/message"
 )
 
+// Clients and the pager both talk to the broker with PAGER messages, whose data is a Request or a Reply. The broker never
+// contacts the pager: the pager polls for its calls. The step of a message says what it is for. The broker serves these:
+//
+//	step         sender  purpose
+//	PagerRead    client  read a document
+//	PagerWrite   client  put, edit or delete a document
+//	PagerWatch   client  change the set of documents that it watches, and wait for news about them
+//	PagerPoll    pager   wait for new calls
+//	PagerCached  pager   fetch the cached document of a call, if that did not fit into the reply to PagerPoll
+//	PagerAnswer  pager   give its Verdict on a call
+//	PagerVerify  pager   have its Token checked before it pushes a document
+//
+// For example, a client sends PagerWrite. The broker makes a Call of it, which the pager receives in the reply to PagerPoll and
+// decides with PagerAnswer. If that takes longer than MaxWait, the client gets a reply that is Pending, and sends its request
+// again.
+
 const (
 	// CallTimeout is the time that a pager has for one call.
 	CallTimeout = 10 * time.Second
-	// A pager's handler may itself use a document, and so wait for another call.
-	//
-	// MaxCalls is the most calls that a pager may have open, not counting those that its handlers wait for.
+	// MaxCalls is the most calls that a pager may have open, not counting nested ones. A call is nested if the pager's handler of
+	// another call has caused it, by using a document, and waits for it.
 	MaxCalls = 32
-	// MaxDepth is the longest chain of calls in which each handler waits for the next call.
+	// MaxDepth is the longest chain of nested calls.
 	MaxDepth = 32
-	// MaxOpenCalls is the most calls that a pager may have open, including those that its handlers wait for.
+	// MaxOpenCalls is the most calls that a pager may have open, including nested ones.
 	MaxOpenCalls = MaxCalls * MaxDepth
 	// MaxWait is how long the broker holds a request before it replies that the work is still in progress.
 	MaxWait = time.Second
@@ -60,11 +75,11 @@ type Request struct {
 	Namespace string // all steps
 
 	// PagerRead and PagerWrite, with which a client reads or writes a document.
-	Document  string           `json:",omitzero"`
-	Continue  bool             `json:",omitzero"` // the last reply was Pending
-	ID        message.ClientID `json:",omitzero"` // the same in all attempts at a write
-	First     bool             `json:",omitzero"` // no other request has had this ID, so no broker can have refused it
-	Kind      Kind             `json:",omitzero"`
+	Document  string           `json:",omitzero"`     // its ID in the namespace
+	Continue  bool             `json:",omitzero"`     // the last reply was Pending
+	ID        message.ClientID `json:",omitzero"`     // identifies a write, and is the same in all attempts at it
+	First     bool             `json:",omitzero"`     // no other request has had this ID, so there can be no Refusal for it
+	Kind      Kind             `json:",omitzero"`     // of a write: Put, Edit or Delete
 	IfVersion uint64           `json:"When,omitzero"` // the version that the document must have for the write to apply
 	Receipt   bool             `json:",omitzero"`     // the client wants a receipt
 	Account   string           `json:",omitzero"`     // the HTTP token on whose behalf a node sends the request
@@ -72,9 +87,10 @@ type Request struct {
 
 	// PagerWatch, with which a client changes the set of documents that it watches. Session identifies that set, and Seq numbers
 	// its requests. The broker applies Ack, Remove and Add in that order. It ignores a request whose Seq it has already passed.
+	// PagerPoll uses Add too, for the documents that the pager believes to be watched.
 	Session, Seq uint64   `json:",omitzero"`
-	Ack          []string `json:",omitzero"` // the documents in the last reply
-	Remove, Add  []string `json:",omitzero"` // in PagerPoll, Add is what the pager believes to be watched
+	Ack          []string `json:",omitzero"` // the documents in the last Reply.Fresh, which the broker then stops repeating
+	Remove, Add  []string `json:",omitzero"` // the documents that leave and join the set
 	End          bool     `json:",omitzero"` // the client has no watchers left
 
 	// The pager's steps: it polls for calls, and answers them.
@@ -100,12 +116,13 @@ type Refusal struct {
 
 // Reply is the data of the reply to a PAGER request.
 type Reply struct {
+	// All steps: the outcome, which Err returns as an error.
 	Code message.Code `json:",omitzero"`
 	Text string       `json:",omitzero"`
 
 	// PagerRead and PagerWrite.
 	Pending  bool     `json:",omitzero"` // the work is still in progress; send the request again
-	Holder   string   `json:",omitzero"` // with Pending: the instance that serves the namespace
+	Holder   string   `json:",omitzero"` // with Pending: the instance of the pager that serves the namespace
 	Exists   bool     `json:",omitzero"` // the pager has supplied the document
 	Rev      uint64   `json:",omitzero"` // the document's version
 	Hash     string   `json:",omitzero"` // the document's hash
@@ -114,7 +131,7 @@ type Reply struct {
 
 	// PagerWatch.
 	Epoch uint64          `json:",omitzero"` // changes if the broker has lost the session
-	Fresh map[string]bool `json:",omitzero"` // by document: whether the pager has supplied it, or cannot
+	Fresh map[string]bool `json:",omitzero"` // news by document: true if the pager has supplied it, and false if it cannot
 
 	// PagerPoll.
 	Cursor  string `json:",omitzero"` // the position in the broker's list of calls at which the next poll continues

@@ -17,18 +17,30 @@ const (
 
 // Collector accumulates the latest reports of the nodes and the launcher, and builds a State from them. It is not safe for concurrent
 // use. It reads no clock: the caller passes all times, in Unix milliseconds.
+//
+// The caller passes on reports as they arrive, with Hear, Silent and Launched, and calls State whenever it wants a picture. A
+// single report cannot show three things, which the Collector therefore derives from successive ones: each company's rate of
+// changes (Hear), the tally of an election (vote), and since when a condition has lasted (setSince).
 type Collector struct {
 	// Fresh is how many milliseconds a node counts as alive after a report (PICTURE3).
-	Fresh     int64
-	nodes     map[message.NodeID]*nodeReport
-	processes map[message.NodeID]string // the state of each node's process, according to the launcher
+	Fresh int64
+
+	// What the nodes have reported. Hear sets these.
+	nodes map[message.NodeID]*nodeReport
+
+	// What the launcher has reported. Launched sets these.
+	processes map[message.NodeID]string // the state of each node's process
 	control   bool                      // a launcher manages the nodes
-	faults    []health.Fault
-	ballots   map[message.CompanyID]*ballot // the latest election of each company
-	states    map[message.NodeID]stateSince // as of the last call of State
-	lost      map[message.CompanyID]int64   // for each leaderless company, when it lost its leader
-	known     bool                          // State has been called before
-	memory    health.Memory                 // the cache that health.Evaluate keeps between calls
+	faults    []health.Fault            // the injected faults
+
+	// ballots has the latest election of each company. vote builds it, and State deletes it once the company has a leader.
+	ballots map[message.CompanyID]*ballot
+
+	// What one call of State leaves for the next.
+	states map[message.NodeID]stateSince // each node's state, and when it began
+	lost   map[message.CompanyID]int64   // for each leaderless company, when it lost its leader
+	known  bool                          // State has been called before
+	memory health.Memory                 // the cache of health.Evaluate
 }
 
 // nodeReport is a node's latest report.
@@ -40,18 +52,22 @@ type nodeReport struct {
 	changes map[message.CompanyID]changeRate
 }
 
-// changeRate tracks the number of changes of a replica.
+// changeRate measures how fast a replica applies changes.
 type changeRate struct {
-	total     uint64 // as of the time at
-	at        int64
-	perSecond uint64
+	total     uint64 // the replica's running total of changes when the current period began
+	at        int64  // when that period began
+	perSecond uint64 // the rate in the period before it
 }
 
-// ballot is an election in progress, reconstructed from its votes.
+// ballot is one candidate's campaign in an election, reconstructed from the votes that the nodes report.
+//
+// A campaign has two rounds with the same term. In the pre-vote, the candidate only asks whether it could win that term, without
+// raising its own. The real vote follows. A ballot covers one round, and a later round replaces it. A granted vote has the term
+// of the campaign, but a refusal has the voter's own term, so a refusal alone does not prove that anybody campaigns in that term.
 type ballot struct {
-	Votes   // the tally; its Asks is the candidate
-	preVote bool
-	asked   bool  // the candidacy is confirmed by a request or a grant; a refusal proves nothing, because it has the voter's term
+	Votes         // the tally; its field Asks is the candidate
+	preVote bool  // the round is a pre-vote
+	asked   bool  // a granted vote, possibly the candidate's own, has proved that the campaign exists
 	at      int64 // when the last vote arrived
 }
 
@@ -119,6 +135,7 @@ func (col *Collector) Launched(control bool, processes map[message.NodeID]string
 // vote adds a vote to the ballot of its company. Both the voter and the candidate report a vote, and reports arrive in any
 // order. v.For is the candidate, v.By is the voter, and v.Trial marks a pre-vote.
 func (col *Collector) vote(now int64, v message.Vote) {
+	// First decide whether v starts a new tally.
 	r := col.ballots[v.Company]
 	switch {
 	case r == nil || r.supersededBy(v):
@@ -172,9 +189,12 @@ func (b *ballot) hasRival(v message.Vote) bool {
 	return sameRound && v.For != b.Asks && v.For == v.By
 }
 
-// underWay reports whether the ballot's candidate (b.Asks), which has the given status, may still be asking for votes. It has
-// stopped if it has reached a higher term, or knows a leader in the ballot's term. A pre-vote is also over once the candidate has
-// reached the ballot's term, because a pre-candidate's own term is below the one that it asks for.
+// underWay reports whether the ballot's candidate (b.Asks) may still be asking for votes. candidate is that node's latest status.
+// It has stopped asking in three cases:
+//
+//   - It has reached a higher term than the ballot's.
+//   - It is in the ballot's term, and knows a leader.
+//   - It is in the ballot's term, and the ballot is a pre-vote. During a pre-vote, its own term is still lower.
 func (b *ballot) underWay(c health.Company, candidate message.NodeStatus) bool {
 	isVoter := slices.Contains(c.Owners, b.Asks) && !slices.Contains(c.Missing, b.Asks) // a replaced owner may still campaign
 	hasMovedOn := func(r message.ReplicaStatus) bool {

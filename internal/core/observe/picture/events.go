@@ -28,19 +28,42 @@ const (
 //	EVENT1  Each event appears once, however many sources report it and however often.
 //	EVENT2  The order of the reports does not matter, and states may arrive infrequently.
 //	EVENT3  Events and their IDs are ordered by time. An event has the same ID on every node.
+//
+// Each call of Tell looks for five kinds of events:
+//
+//	addLauncherEvents  entries of the launcher's event log
+//	addElections       new leaders, from the election records
+//	addVerdict         changes of the cluster's health
+//	addReachability    nodes that stop or resume answering
+//	addOwnerChanges    changes of a company's owners
+//
+// The first two come from logs, which every call may repeat. The other three come from comparing the state with earlier ones. To
+// debounce such a change is to report it only once it has lasted for some time.
 type Timeline struct {
-	upMS            int64                                           // when the launcher had started all nodes; earlier events are omitted
-	events          []Event                                         // by id
-	evictedMS       int64                                           // events up to this time have been evicted
-	seenLeaders     map[leaderTerm]bool                             // the leaderships that already have an event
-	changed         map[message.NodeID]change                       // the latest state of each node's process in the event log
-	silent          map[message.NodeID]bool                         // nodes that were reported as unreachable
-	leaderlessSince map[message.CompanyID]int64                     // when each company's latest tenure ended; 0 while it lasts
-	terms           map[message.CompanyID]uint64                    // the highest term in the election records
-	moveCauses      map[message.CompanyID]map[message.NodeID]string // while a company has learners: why an owner may be replaced
-	previous        *State                                          // a slim copy of the state from the last Tell; nil before the first
-	verdict         verdictChange                                   // the last one reported
-	next            verdictChange                                   // the candidate that is being debounced
+	// The timeline itself.
+	upMS      int64   // when the launcher had started all nodes; earlier events are omitted
+	events    []Event // sorted by ID
+	evictedMS int64   // events up to this time have been evicted, and are not added again
+
+	// The leaderships that addElections has already reported.
+	seenLeaders map[leaderTerm]bool
+
+	// What addReachability knows of each node.
+	changed map[message.NodeID]change // the latest state of its process in the event log; set by addLauncherEvents
+	silent  map[message.NodeID]bool   // it has been reported as unreachable
+
+	// Each company's latest tenure in the election records. addElections sets these.
+	leaderlessSince map[message.CompanyID]int64  // when it ended; 0 while it lasts
+	terms           map[message.CompanyID]uint64 // its term
+
+	// While a company has learners, addOwnerChanges collects here why each of its owners may be replaced.
+	moveCauses map[message.CompanyID]map[message.NodeID]string
+
+	previous *State // a slim copy of the state from the last Tell; nil before the first
+
+	// The state of addVerdict.
+	verdict verdictChange // the last verdict that was reported
+	next    verdictChange // the current verdict, and when it first appeared; it is reported if it differs and lasts
 }
 
 // leaderTerm identifies one leadership of a company.
@@ -191,6 +214,7 @@ func (tl *Timeline) addElections(all []message.Tenure) {
 			tl.leaderlessSince[t.Company] = t.ToMS // 0 while this tenure lasts
 		}
 
+		// A tenure gets an event if it follows one of the same company with another term, and has none yet.
 		name := leaderTerm{t.Company, t.Term}
 		firstOfCompany := i == 0 || all[i-1].Company != t.Company
 		if firstOfCompany || all[i-1].Term == t.Term || tl.seenLeaders[name] {
@@ -259,12 +283,12 @@ func (tl *Timeline) addReachability(s *State, n *Node) {
 		slowPoll = s.AtMS-tl.previous.AtMS >= slowPollMS
 	}
 
-	// Find when the node entered its state, unless the Collector has already set that.
+	// Find when the node entered its state, unless the Collector has already set that. The first source that knows is used.
 	switch c := tl.changed[n.ID]; {
 	case n.SinceMS != 0:
 	case c.state == n.State: // the launcher has logged the change
 		n.SinceMS = c.atMS
-	case was.State == n.State:
+	case was.State == n.State: // the state has not changed since the previous Tell
 		n.SinceMS = was.SinceMS
 	case known: // the state has changed since the previous one
 		n.SinceMS = s.AtMS

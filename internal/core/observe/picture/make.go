@@ -150,7 +150,8 @@ func (v View) company(c health.Company) Company {
 	return x
 }
 
-// mark returns the role or condition to display for an owner. votes is the election in progress, or nil.
+// mark returns the role or condition to display for an owner. votes is the election in progress, or nil. An owner may match
+// several cases, so their order is the precedence of the marks.
 func mark(c health.Company, o message.Owner, votes *Votes) Mark {
 	switch {
 	case slices.Contains(c.Missing, o.Node) || slices.Contains(c.Broken, o.Node): // it does not answer, or answers and does not serve

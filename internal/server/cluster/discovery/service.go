@@ -140,9 +140,16 @@ func (s *Service) run() {
 	}
 }
 
-// round probes the addresses at which no live member is known, and exchanges tables with the members that need it.
+// round makes one attempt to find the other nodes, and to tell them this node's address. known is the table. It uses two kinds of
+// request, which run in parallel:
+//
+//   - An exchange goes to a member, by its ID. Each side merges the other's table, so the member learns this node's address.
+//   - A probe goes to an address, and asks who listens there. If that is a member, an exchange with it follows.
+//
+// It probes the seeds and the addresses in the table, except those that are claimed. An address is claimed if it is this node's
+// own, or that of a live member which has already answered an exchange.
 func (s *Service) round(ctx context.Context, known []message.Node) {
-	unclaimed := map[string]bool{} // the addresses to probe, because no live member is known to be there
+	unclaimed := map[string]bool{} // the addresses to probe; the claimed ones are removed below
 	for _, address := range s.cfg.Peers.Seeds {
 		unclaimed[address] = true
 	}
@@ -159,8 +166,8 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 
 	var (
 		tasks    sync.WaitGroup
-		mu       sync.Mutex
-		notified []message.NodeID
+		mu       sync.Mutex       // guards notified
+		notified []message.NodeID // the members that have answered an exchange in this round
 	)
 	exchange := func(id message.NodeID) {
 		if s.exchange(ctx, id) {
@@ -177,7 +184,8 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 			delete(unclaimed, n.Address)
 			continue
 		}
-		if s.notified[n.ID] { // a member may seem alive through a connection that it has dialed; only an exchange proves its address
+		// Being alive is not enough to claim an address, because the member may be heard over a connection that it has dialed.
+		if s.notified[n.ID] {
 			delete(unclaimed, n.Address)
 		}
 		if !s.notified[n.ID] || i == s.turn%len(live) {
@@ -245,7 +253,8 @@ func (s *Service) exchange(ctx context.Context, id message.NodeID) bool {
 	if a != nil && a.Status == message.Done && json.Unmarshal(a.Data, &r) == nil {
 		s.merge(r.Known, false)
 	}
-	return a != nil && (a.Status == message.Done || a.Status == message.InvalidArgument) // an older binary has no table
+	// Compatibility: an older version of dmalloc has no table, and answers InvalidArgument. That counts as a reply.
+	return a != nil && (a.Status == message.Done || a.Status == message.InvalidArgument)
 }
 
 // ask sends one request to a member. It returns nil if there is no reply in time.

@@ -9,7 +9,9 @@ import (
 // memberlist encodes each message as a MessagePack map. This file has a strict parser for the subset that it uses, with which
 // validate.go checks the input from other nodes (MEMBER3).
 
-// fields holds the values that validation inspects. For a message's other fields, it checks only type and size.
+// fields holds the values that validation inspects. For a message's other fields, it checks only type and size. The names are
+// memberlist's: node is the name of the node that the message is about, from is the node that suspects it or declares it dead,
+// vsn has its protocol versions, and nodes is the number of entries in a table.
 type fields struct {
 	node, from, addr, meta, vsn []byte
 	incarnation, state, nodes   uint64

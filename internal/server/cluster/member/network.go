@@ -18,17 +18,23 @@ var errClosed = errors.New("the failure detector is closed")
 
 // network implements memberlist's transport interface on top of a Transport. memberlist uses packets for probes and gossip, and
 // streams for exchanging whole tables.
+//
+// The Transport carries only frames, which are single packets with the header that doc.go describes. A packet of memberlist is
+// one frame. A stream is one request and one response, each split into frames. The exchange is tracked in three maps:
+//
+//	the node that asks     DialAddressTimeout adds the stream to dialed, where receiveResponse collects the parts of the response
+//	the node that answers  assemble collects the parts of the request in arriving; serve then adds a stream to serving
 type network struct {
 	self       message.NodeID
-	cluster    uint32
+	cluster    uint32 // the checksum of the cluster's name, which every frame carries
 	carrier    Transport
 	known      func(message.NodeID) bool // reports whether a node is in the directory
 	far        func(message.NodeID) bool // Config.Far
 	onGossip   func()                    // called when a packet with gossip is sent or received
 	quietUntil atomic.Int64              // end of Config.StartupGrace, by coalesce.Now; only streams are sent before it
-	packets    chan *memberlist.Packet
-	streams    chan net.Conn
-	done       chan struct{}
+	packets    chan *memberlist.Packet   // received packets, for memberlist to read
+	streams    chan net.Conn             // complete requests, for memberlist to serve
+	done       chan struct{}             // closed by Shutdown
 	counts     counts
 	unanswered [message.MaxNodes]atomic.Uint32 // by node: direct probes since the last frame from it
 

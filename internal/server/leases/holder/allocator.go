@@ -19,24 +19,32 @@ import (
 // makes the decisions, and Allocator adds the messages, the clock, the lock and the run file, which records the blocks in use for
 // the node's next process. It implements client.Runs and is safe for concurrent use.
 //
-// The company learns only later which blocks were handed out, from a CLAIM. The node may hand out only the blocks that the
-// company has opened. To close a run is to report what was handed out, and give up the blocks that are still open.
+// The life of a run, with the request that the node sends to the company at each stage:
+//
+//	RUN     The company reserves the run's blocks, and opens the first few. It treats an open block as allocated, so Take can hand
+//	        it out without a message.
+//	CLAIM   The node reports how many blocks it has handed out, and has further ones opened. A CLAIM can also close the run, which
+//	        gives up the blocks that are still open. The company then knows exactly which blocks are in use.
+//	SETTLE  The run ends, and the company frees the blocks that were never handed out. One SETTLE can also end all runs of a
+//	        session: see EndSession and recoverSessions.
+//
+// The goroutine of the method run ("the loop") asks the pool which of these requests are due, and starts them.
 type Allocator struct {
 	host      service.Host
 	cfg       AllocatorConfig
-	session   uint64
-	wake      chan struct{} // capacity 1
+	session   uint64        // cfg.Session, which identifies this process of the node
+	wake      chan struct{} // wakes the loop; capacity 1
 	tellSlots chan struct{} // semaphore for pending TELL requests
 
-	handed, runs, claims atomic.Uint64 // metrics
+	handed, runs, claims atomic.Uint64 // metrics: blocks handed out, runs granted, and successful CLAIMs and SETTLEs
 
 	mu       sync.Mutex     // guards the fields below
-	stock    *prealloc.Pool // the runs, and the blocks that are left in them
+	stock    *prealloc.Pool // the pool: the runs, and the blocks that are left in them
 	file     *runFile       // nil until the first run is requested
 	changed  chan struct{}  // closed and replaced whenever a request to a leader finishes
-	ended    bool           // no more blocks are handed out
-	settling bool           // EndSession is returning the unused blocks
-	settled  bool           // all companies have settled the session
+	ended    bool           // EndSession has been called, so no more blocks are handed out
+	settling bool           // a call of EndSession is returning the unused blocks
+	settled  bool           // such a call has succeeded in all companies
 }
 
 var _ client.Runs = (*Allocator)(nil)
@@ -132,8 +140,8 @@ func (s *Allocator) Handed(a message.Addr) (session, number, handed uint64, ok b
 	return s.session, number, handed, ok
 }
 
-// Tell waits until the companies know of all blocks handed out before the call, and no block is open. It gives up after
-// one second.
+// Tell closes all runs. It waits until the companies know of all blocks handed out before the call, and no block is open. It
+// gives up after one second.
 func (s *Allocator) Tell(ctx context.Context) error {
 	ctx, cancel := wait.Within(ctx, tellTimeout)
 	defer cancel()
@@ -231,7 +239,7 @@ func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
 	}
 
 	var given *prealloc.Given // nil unless the company grants the run
-	full := !ok               // makes the pool wait longer before it asks again
+	full := !ok               // there seems to be no space, which makes the pool wait longer before it asks again
 	if ok {
 		m := s.newRequest(message.RUN)
 		message.Set(m, message.RunRequest{Session: s.session, BlockSize: ask.Size, Count: ask.Count})
@@ -289,6 +297,7 @@ func (s *Allocator) claimOrSettle(ctx context.Context, ask prealloc.Ask) {
 	message.Set(m, message.ClaimRequest{Session: s.session, Run: ask.Number, Allocated: ask.Handed, End: ask.End})
 
 	// Translate the reply for the pool: it is Did on success, Fenced if the company no longer has the run, and otherwise Unknown.
+	// end is the index in the run below which blocks are now open.
 	outcome, end := prealloc.Unknown, uint64(0)
 	a, err := s.forward(ctx, ask.Company, m)
 	switch {

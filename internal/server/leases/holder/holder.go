@@ -16,6 +16,18 @@ import (
 	"dmalloc/message"
 )
 
+// This file acquires leases and gives them up. readwrite.go uses them, and losses.go tracks the absorbed writes that are lost.
+//
+// A lease begins with a client's LEASE (acquire), and ends in one of four ways:
+//
+//	release       a client sends RELEASE to this node
+//	handleRevoke  the company's leader sends REVOKE
+//	run           its time runs out; this is the background loop
+//	ReleaseAll    the node stops
+//
+// All four follow the same pattern. The cache stops using the lease, and returns its dirty pieces. The holder flushes those, and
+// passes the ranges that could not be flushed to recordLost. Only then does it tell the leader, unless the lease has expired.
+
 // Holder is a node's cache of leased pages. It acquires and releases leases, serves reads from the cache, and writes through to
 // the log or, with write-back, absorbs writes. Package cache makes the decisions, and Holder sends the messages. It is safe for
 // concurrent use.
@@ -30,7 +42,7 @@ type Holder struct {
 	clock    boottime.Clock
 	session  uint64        // cfg.Session
 	slots    chan struct{} // semaphore for requests in progress
-	wake     chan struct{} // capacity 1
+	wake     chan struct{} // wakes the background loop; capacity 1
 	stopping atomic.Bool   // no more leases are acquired
 	dedup    dedupTable    // recognizes retries of absorbed writes
 	losses   losses        // absorbed writes that were lost, or that a crash would lose
@@ -39,11 +51,12 @@ type Holder struct {
 	// that is sent now, which lets writeThroughOnce recognize the stored response to an earlier attempt.
 	maxIndex [message.MaxCompany + 1]atomic.Uint64
 
-	generation [message.MaxCompany + 1]atomic.Uint64 // the latest known generation, by company
+	// generation is the latest known generation, by company. DropStale drops a company's leases when it grows.
+	generation [message.MaxCompany + 1]atomic.Uint64
 
 	mu       sync.Mutex                             // guards the fields below
 	changed  chan struct{}                          // closed and replaced by broadcast
-	inflight map[requestID][]func(*message.Message) // replies owed to duplicates of a request in progress
+	inflight map[requestID][]func(*message.Message) // for each request in progress: the reply functions of its duplicates
 }
 
 // requestID identifies a client's request across retries.
@@ -467,7 +480,7 @@ func (h *Holder) run() {
 			})
 		}
 
-		// Tidy the file that lists the ranges which a crash would lose, but keep the leases in it that may absorb more writes.
+		// Remove flushed leases from the file of possible losses (lossFile), except those that may absorb more writes.
 		h.forgetFlushed(false)
 		pause := idleInterval
 		if next, ok := h.cache.Next(); ok { // when the next expiry or flush is due
@@ -490,7 +503,7 @@ func (h *Holder) run() {
 // must call it before it cancels its own context, while it can still reach the leaders.
 func (h *Holder) ReleaseAll(ctx context.Context) {
 	h.stopping.Store(true)
-	// At the end, remove every flushed lease from the file that lists the ranges which a crash would lose.
+	// At the end, remove every flushed lease from the file of possible losses (lossFile).
 	defer h.forgetFlushed(true)
 	all := h.cache.Held(h.clock.Now())
 	// Flush all dirty pages together. The leases still absorb writes meanwhile, so then stop the use of each one, and flush what

@@ -29,15 +29,20 @@ const (
 	lostText = "a lease ended before its cached writes were flushed"
 )
 
-// losses keeps track of absorbed writes until they are flushed or their loss is reported, also across a crash.
+// losses keeps track of absorbed writes until they are flushed or their loss is reported, also across a crash. lossFile is meant
+// to have the ranges in dirty and those in lost, and saveLosses brings it up to date.
 type losses struct {
-	mu       sync.Mutex
-	dirty    []cache.Range              // the ranges of the leases that have absorbed writes
+	mu sync.Mutex // guards what follows
+
+	// Writes that may still be lost.
+	dirty    []cache.Range              // the ranges of the leases that have absorbed writes, from buffer to forgetFlushed
 	flushing map[*cache.DirtyRange]bool // the pieces in flight, which the cache forgets if their lease ends meanwhile
-	lost     []cache.Range              // not yet reported
-	saved    []cache.Range              // the content of lossFile
-	bytes    uint64                     // the total that this process has lost
-	reported []lossReport               // the latest replies that listed losses, for their retries; at most maxLostRanges
+
+	// Writes that have been lost. recordLost adds them to lost, and takeLost moves them to reported.
+	lost     []cache.Range // not yet reported to a client
+	saved    []cache.Range // what lossFile has now, so that saveLosses can skip an unnecessary write
+	bytes    uint64        // the total size that recordLost has added in this process; see lossesKnownLocked
+	reported []lossReport  // the latest replies that listed losses, for their retries; at most maxLostRanges
 }
 
 // lossReport is the lost writes that a reply has listed.
@@ -109,9 +114,11 @@ func (h *Holder) saveLosses() bool {
 	return err == nil
 }
 
-// buffer absorbs a write into the cache, but only once lossFile has the range of its lease. If the write addresses memory by
-// name, the lease must have been granted before the name was looked up, which was at the log index m.LookedUp. leasedSinceLookup
-// explains why.
+// buffer absorbs a write into the cache, but only once lossFile has the range of its lease. It returns NotBuffered if the write
+// must go through the log instead.
+//
+// If the write's address comes from a name, the lease must also be no newer than the lookup of that name, whose log index is
+// m.LookedUp. An allocation cannot be freed while its pages are leased, so the name then still refers to the same allocation.
 func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferResult {
 	l := &h.losses
 	l.mu.Lock()

@@ -9,6 +9,24 @@ import (
 	"dmalloc/message"
 )
 
+// This file serves reads and writes under the node's leases. Each request takes the first of these paths that is possible:
+//
+//	read   1. from the cache (readCached)
+//	       2. from the cache, after a fill, which fetches the whole pages from the leader
+//	       3. from the leader, under the lease's token (readThrough)
+//	write  1. into the cache only (absorb); flush later writes the dirty pieces to the log
+//	       2. to the log under the lease's token, and then into the cache (writeThrough)
+//
+// A request that no suitable lease covers goes to Host.Submit, as on a node without a cache. So does a request with a token: a
+// holder has sent it to this node as the company's leader.
+//
+// The flag message.WriteBack has a meaning for each kind of message:
+//
+//	a client's READ     the read may see dirty bytes
+//	a client's WRITE    the write may be absorbed
+//	the reply to that   the write was absorbed
+//	a holder's WRITE    it flushes a dirty piece
+
 // ServeRead serves a READ from the cache, and first fetches the pages if a lease allows caching them. Other reads take
 // the usual path through Host.Submit.
 func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
@@ -160,9 +178,10 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 		size = uint64(len(m.Data))
 	}
 
+	// A write that allows absorbing must be deduplicated here, because the company does not see it if it is absorbed. m.Value is
+	// the session that the client expects, and h.dedup has the writes that this session has seen. A retry of a write that was
+	// seen but not absorbed matches no case below, and goes through the log.
 	mayAbsorb := false // only the first copy of a write may be absorbed
-	// A client sets the flag WriteBack to allow the write to be absorbed. m.Value is then the session that the client expects.
-	// Find out whether this session has seen the write before.
 	if m.Op == message.WRITE && m.Flags&message.WriteBack != 0 {
 		if m.Value != h.session {
 			// The node restarted while the write was in flight. The old session may have absorbed it and written it back,
@@ -312,13 +331,16 @@ func (h *Holder) writeThroughOnce(
 		return m.Answer(message.Unavailable, "the node could not flush earlier writes; nothing was changed; send the request to the leader"), 0
 	}
 
-	// Send the write with the lease's token, and update the cache according to the reply.
-	before := h.maxIndex[m.Company].Load() // must be loaded after Begin; see the comparison with a.Index below
+	// Send the write with the lease's token, and update the cache according to the reply. A reply whose log index is at most
+	// before is for an entry that was applied before Begin, so before must be loaded after Begin.
+	before := h.maxIndex[m.Company].Load()
 	q := *m
 	q.Token = w.Token
 	q.Path = nil
+	// Stop retrying if this process has been paused since the write arrived. The client may have given up meanwhile, so only the
+	// client may send the write again.
 	notStalled := func() bool { return !h.cfg.Stall.StalledSince(since) }
-	asked, stop := stall.WithCaller(ctx, notStalled) // after a stall only the client may resend it
+	asked, stop := stall.WithCaller(ctx, notStalled)
 	defer stop()
 	a, err := h.forward(asked, m.Company, &q)
 	switch {
@@ -330,9 +352,9 @@ func (h *Holder) writeThroughOnce(
 	case a.Status == message.TooOld: // an earlier attempt may have succeeded, and the leader may have told the client so
 		end(cache.Unknown, nil)
 	case a.Status != message.Done, a.Index <= before:
-		// An old index marks a stored response to a retry: the write was applied before this attempt began, so the cache
-		// may hold newer bytes. Concurrent writes need no check here, because package cache invalidates a page on which
-		// they overlap.
+		// In both cases this attempt has changed nothing, so the cache keeps its bytes. Either the leader has refused the write,
+		// or it has repeated its stored reply to an earlier attempt, after which the cache may have received newer bytes.
+		// Concurrent writes need no check here, because package cache invalidates a page on which they overlap.
 		end(cache.Refused, nil)
 	default:
 		end(cache.Written, cache.WrittenBytes(m, a))

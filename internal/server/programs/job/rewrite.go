@@ -63,19 +63,23 @@ const (
 // rewriter parses an untrusted module and writes the version that the engine compiles. That version has fuel checks (see
 // instrument.go), a maximum size for every table, and no custom sections except the function names.
 type rewriter struct {
-	p               parser // for the current section
-	out             []byte
-	memoryLimit     uint64 // bytes
+	p           parser // reads the current section
+	out         []byte // the rewritten module so far
+	memoryLimit uint64 // a job's limit, in bytes
+
+	// Running totals.
 	locals          uint64 // in all functions so far
-	compileCost     uint64 // sum of each function's basic blocks, squared; compile time grows with it
+	compileCost     uint64 // the sum, over the functions, of the square of their basic blocks; compile time grows with it
 	bodies          int    // function bodies parsed so far
 	segmentElements int    // elements in all element segments
-	names           []byte // the contents of the "name" section to emit
-	memories        int    // defined by the module
-	types           int
-	imported        int    // functions
-	functions       int    // defined by the module, not imported
-	fuel, yield     uint32 // indexes of the added global and function
+
+	// What each section leaves for later ones. The numbers do not include what the rewriter adds.
+	names       []byte // the contents of the "name" section to emit
+	memories    int    // the number of memories: 0 or 1
+	types       int    // the number of function types
+	imported    int    // the number of imported functions
+	functions   int    // the number of functions that the module defines; their indexes follow those of the imported ones
+	fuel, yield uint32 // the indexes of the added global and function
 }
 
 // prepared is a rewritten module, ready for the engine.

@@ -241,20 +241,26 @@ type links struct {
 
 // link is an outgoing connection to another worker. A broken link discards all further messages, so none is delivered after a
 // lost one. A memory gets a new link in its next epoch.
+//
+// Sending never blocks the caller. A frame passes through up to three stages:
+//
+//	put    appends it to next
+//	flush  writes next straight to the socket if it can, and moves what is left to queue
+//	run    the link's goroutine, which connects and then writes the queue; it may block
 type link struct {
 	w          *worker
-	to         message.Mapper
-	users      int             // the memories that use it
+	to         message.Mapper  // the peer: its node, its listening address and its session
+	users      int             // the memories that use it; take and give count them
 	ctx        context.Context // canceled when the link breaks
 	disconnect context.CancelFunc
-	wake       chan struct{} // capacity 1
+	wake       chan struct{} // tells run that queue has grown; capacity 1
 
 	mu       sync.Mutex      // guards what follows
 	raw      syscall.RawConn // for flush's direct writes; nil with TLS, and until connected
 	next     []byte          // frames that have not been flushed
-	deferred time.Time       // when next began to wait for another message; zero if it is not waiting
+	deferred time.Time       // when deferFlush began to hold next back for another message; zero if it is not held back
 	queue    []queuedWrite   // frames that were flushed, but are left for run to write
-	queued   int             // bytes, including those being written
+	queued   int             // the bytes in queue, and those that run has taken from it but not yet written
 }
 
 type queuedWrite struct {
@@ -361,7 +367,8 @@ func (l *link) flush() {
 	wait.Signal(l.wake)
 }
 
-// lag returns the delay that an injected fault adds to a TCP connection, which retransmits dropped packets.
+// lag returns the delay that an injected fault adds to a TCP connection. TCP retransmits a dropped packet, so each simulated drop
+// only adds a delay.
 func lag(f faults.Link) time.Duration {
 	for f.Drop < 1 && rand.Float64() < f.Drop {
 		f.Delay += retransmitDelay

@@ -17,6 +17,11 @@ import (
 	"dmalloc/message"
 )
 
+// A memory connects the programs of this node to the coherence protocol, which moves pages between the nodes. A program that
+// lacks a page waits, and the holder asks the home for it. The protocol's messages arrive in receive, which passes most of them
+// to the holder or the home. Those two call back into this file: Send to send a message, and Fill, Read, Protect and others to
+// change the pages. handled then lets the waiting programs continue. All of this happens inside do, under the memory's lock.
+
 const pageSize = message.PageSize
 
 // memoryRecord identifies a shared memory and its size. The supervisor saves it for the next worker.
@@ -40,12 +45,16 @@ func (n memoryRecord) has(page int) bool { return uint64(page)*pageSize < n.Size
 // Besides the file that programs map, each memory has a spares file. It contains a page with the leaseState, the page table, and
 // the spares (backup copies of pages). The file is sparse, and each part has space for the largest possible memory, so a resize
 // moves nothing.
+//
+//	0             the leaseState
+//	pageSize      the page table, with 8 bytes for each page
+//	sparesOffset  the spares, each at the offset of its page
 const (
 	maxPages     = message.WindowSize / pageSize
 	sparesOffset = pageSize + 8*maxPages
 )
 
-// leaseState is the part of the membership that survives a crash of the worker.
+// leaseState is the part of a memory's state that survives a crash of the worker, because it is stored in the spares file.
 type leaseState struct {
 	until time.Duration // the end of the lease, on the boottime clock; 0 if the memory is frozen, so that programs have no access
 	since uint64        // the epoch in which the log added this node as a member
@@ -56,45 +65,63 @@ type leaseState struct {
 	robust   bool          // some node's programs keep robust mutexes in it
 	jobs     bool          // it is a scratch mapping: the heap of a job
 
-	unsavedFirst, unsavedEnd int // the pages of requests with ctlsock.Later, until they are saved
+	// A program may ask for pages to be saved to the log soon, without waiting for that (ctlsock.Later). Such requests are merged
+	// into the range of pages [unsavedFirst, unsavedEnd), which is empty once they have been saved (save.go).
+	unsavedFirst, unsavedEnd int
 }
 
 // memory is this node's state of one shared memory. All access to it goes through do.
 type memory struct {
 	memoryRecord
 	w      *worker
-	pages  memfile.File    // the file that programs map
-	spares memfile.File    // see sparesOffset
-	mapped []byte          // the leaseState and the page table
-	ctx    context.Context // canceled when the memory is closed
-	end    context.CancelFunc
+	pages  memfile.File       // the file that programs map
+	spares memfile.File       // see sparesOffset
+	mapped []byte             // the start of spares, mapped into memory: the leaseState and the page table
+	ctx    context.Context    // canceled when the memory is closed
+	end    context.CancelFunc // cancels ctx
 
-	mu          sync.Mutex // guards what follows
-	*leaseState            // points into mapped
-	membership
+	mu sync.Mutex // guards what follows
+
+	// This node as a member of the mapping (member.go).
+	*leaseState // points into mapped
+	membership  // the current epoch, the home if this node is it, and the links to the other members
+
+	// The coherence protocol. Send fills own and unsent, and run empties them.
 	table     []coherence.Entry   // the state of each page; points into mapped
-	holder    *coherence.Holder   // this node's side of the protocol; nil once the memory is closed
-	own       []coherence.Message // messages from this node to itself, which run delivers
+	holder    *coherence.Holder   // this node's side of the protocol, which maintains table; nil once the memory is closed
+	own       []coherence.Message // messages from this node to itself
 	deferDone bool                // set by handle, for Send: a Done message may wait for the next message on its link
-	unsent    []*link             // links with messages to flush
-	buffer    []byte              // see scratch
-	claims    map[uint64]*claim   // by ID
-	inode     memfile.File        // the file behind handles; -1 until the first is opened
-	used      time.Time           // when a program last used it
-	shedAt    time.Time           // when shed last dropped the pages
-	waiters   []*waiter           // faults and requests that wait for pages
-	pins      []*pagePin
-	deferred  []coherence.Message  // messages that wait for pins to end
-	lost      map[int]bool         // pages reported lost in this epoch
-	flushes   map[uint64]*flush    // requests to save pages that the home has yet to answer, by ID
-	saving    bool                 // a flush of the unsaved pages is running
-	deferrals uint64               // counts the requests with ctlsock.Later
-	scanner   *claim               // the last one for which pages were prefetched
-	lostRun   time.Time            // when another node last took several pages at once
-	serial    uint64               // the ID of the last flush
-	sleeps    []*sleep             // programs that wait for a Wake
+	unsent    []*link             // links that have buffered messages for other nodes
+	buffer    []byte              // the buffer that scratch returns
+
+	// The programs that use the memory.
+	claims  map[uint64]*claim // by ID
+	inode   memfile.File      // the file behind handles (resize.go); -1 until the first is opened
+	used    time.Time         // when a program last used the memory
+	shedAt  time.Time         // when shed (private.go) last saved and dropped all of this node's pages
+	waiters []*waiter         // faults and requests that wait for pages
+
+	// Pages that may not leave this node for now, or that it cannot get.
+	pins     []*pagePin
+	deferred []coherence.Message // messages that would take pinned pages away; they are handled when the pins end
+	lost     map[int]bool        // the pages that were reported as lost in this epoch
+
+	// Saving pages to the log (save.go). A flush is such a request to the home, and is unrelated to link.flush.
+	flushes   map[uint64]*flush // the flushes that the home has yet to answer, by ID
+	saving    bool              // saveDeferred has a flush of the range from unsavedFirst to unsavedEnd running
+	deferrals uint64            // counts the additions to that range, so that a flush can tell whether there were any while it ran
+
+	// Prefetching (claim.go).
+	scanner *claim    // the last claim for which pages were prefetched; they are mapped for it when they arrive
+	lostRun time.Time // when another node last took several pages at once; for a second after that, less is prefetched
+
+	serial uint64 // the last ID that was given to a flush
+
+	// Synchronization between programs.
+	sleeps    []*sleep             // programs that wait for a Wake message
 	questions map[uint64]*question // unanswered questions to other nodes about locks, by ID
-	stats     pageStats
+
+	stats pageStats // by page: its faults, and how often it has moved between nodes lately
 }
 
 // createMemory creates the files for a mapping that this node has just joined.
@@ -203,7 +230,8 @@ func (m *memory) Send(to message.NodeID, x coherence.Message) {
 	}
 }
 
-// receive dispatches a message of the coherence protocol.
+// receive dispatches a message of the coherence protocol. The order of the cases matters: a Wake is valid in any epoch, all other
+// messages only in the current one, and the holder gets those that no earlier case takes.
 func (m *memory) receive(from message.NodeID, x coherence.Message) {
 	switch {
 	case x.Kind == coherence.Wake: // Stamp is the offset at which threads wait, and Pages the number of them to wake
@@ -222,7 +250,7 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 		if m.home != nil {
 			m.home.Handle(from, x)
 		}
-	case x.Kind.Takes() && m.blockedByPin(x): // it would take away a pinned page, so release handles it later
+	case x.Kind.Takes() && m.blockedByPin(x): // it would take away a pinned page, so it must wait until the pin ends
 		x.Data = nil // the buffer is only valid during this call
 		m.deferred = append(m.deferred, x)
 	case m.handle(x): // false if the holder has ignored it
@@ -235,7 +263,7 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 func (m *memory) handle(x coherence.Message) bool {
 	u := m.stats[x.First]
 	singlePage := x.Kind == coherence.Bytes && x.Pages == 1
-	m.deferDone = singlePage && u != nil && u.Rate(time.Now()) == 0
+	m.deferDone = singlePage && u != nil && u.Rate(time.Now()) == 0 // Rate counts the page's arrivals in the last second
 	defer func() { m.deferDone = false }()
 	return m.holder.Handle(x)
 }
