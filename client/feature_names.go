@@ -29,8 +29,9 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 		return x, false, err
 	}
 
-	// Each round looks up the name, and then either checks the existing block or allocates a new one. a is 0 if the name is
-	// free.
+	// Other clients may create or free the block at any time, so this takes rounds. Each looks up the name, and then either checks
+	// the existing block or allocates a new one. If that is refused, the next lookup tells why: a name that has changed means that
+	// another client interfered, and the round is repeated. An unchanged name makes the refusal final. a is 0 if the name is free.
 	var previous message.Addr // the result of the last round's lookup
 	var refusal error         // why that round failed
 	for {

@@ -31,6 +31,7 @@ func (r *request) giveUp(ctx context.Context) error {
 		linkErr = r.route.silent[silent[0]]
 	}
 
+	// The first case that applies names the reason. The more specific reasons come first.
 	switch {
 	case r.clusterReplaced():
 		d := r.h.directory()

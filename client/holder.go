@@ -187,8 +187,8 @@ func (r *request) leaveHolder(l leases.Held) {
 
 // handleHolderReply returns a lease holder's reply if it is final. Otherwise it sets the flags that tryHolder reads.
 func (r *request) handleHolderReply(l leases.Held, reply *message.Message) *message.Message {
-	// step is holderFinish for a final reply, and holderAskLeader for a refusal that proves that no attempt was absorbed. Any other
-	// reply is inconclusive.
+	// step is holderFinish for a final reply, and holderAskLeader for a refusal that proves that no attempt was absorbed. Otherwise
+	// it is holderInconclusive, and tryHolder decides whether to ask again.
 	step := r.afterHolderReply(l, reply)
 	if step == holderFinish {
 		return reply
@@ -209,7 +209,7 @@ func (r *request) handleHolderReply(l leases.Held, reply *message.Message) *mess
 
 	if step == holderAskLeader {
 		r.route.holderRefused = true
-	} else { // the refusal is from another session than the lease, and an earlier attempt may have been absorbed
+	} else { // an earlier attempt may have been absorbed, and the refusal is not from the session that holds the lease
 		r.route.sessionChanged = reply.Status == message.Fenced
 	}
 	return nil

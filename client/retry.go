@@ -306,6 +306,7 @@ func (r *request) isHopeless() bool {
 	if replacesHolder(r.h, r.route.only) { // its only node has been removed
 		return true
 	}
-	// Another cluster answers at the nodes' addresses, and the seeker has had time to find the new addresses of ours.
+	// Another cluster answers at the nodes' addresses. The client looks for ours in the background, by dialing the addresses
+	// that the user gave (see seeker), so allow some time for that.
 	return r.clusterReplaced() && time.Since(r.begin) > r.h.electionGrace()
 }

@@ -243,12 +243,14 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		err = kv.StillBlocked(err)
 	}
 
-	// After an unknown outcome or an outage, the session stays open, so that Commit can be called again.
+	// After an unknown outcome, the session stays open, and Commit can be repeated under the same ID.
 	s.inDoubt = outcomeUnknown(err)
 	if s.inDoubt {
 		return Committed{}, err
 	}
-	if rpc.IsDefinite(err) { // nothing was done; a new ID keeps the next Commit from getting this one's stored replies
+	// After an outage that certainly changed nothing, it stays open too. A new ID keeps the next Commit from getting this one's
+	// stored replies.
+	if rpc.IsDefinite(err) {
 		s.id = idempotency.NewID()
 		return Committed{}, err
 	}

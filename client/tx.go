@@ -31,7 +31,11 @@ import (
 //   - Otherwise it is a two-phase commit. The home company, which has the lowest ID, is the coordinator. The others get PREPARE,
 //     then the home decides with a CHANGE, and then the others get COMMITPREPARED.
 //
-// A transaction with an idempotency key is always logged, even if it has only checks. txsteps.go retries such transactions.
+// A transaction with an idempotency key is always logged, even if it has only checks.
+//
+// Two functions retry a transaction after a conflict. Atomically, below, runs the caller's function again. commitOnce (txsteps.go)
+// is for a transaction that must be applied at most once even if its caller repeats it, such as a keyed one or a Session. It runs
+// each attempt on a Heap of its own, which records the replies in h.steps. So h.steps != nil means "inside commitOnce".
 
 // Tx is an optimistic transaction while its function runs: see Heap.Atomically. It records its reads and buffers its changes, and
 // the commit validates the reads. Only that function's goroutine may use it.
@@ -398,10 +402,11 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 		m.Blocks = append(m.Blocks, message.Block{Company: c})
 	}
 
-	// Phase one: the other companies prepare, and then the home decides.
-	var everyOwner atomic.Bool // every owner must apply the commit before it is acknowledged
+	// Phase one: the other companies prepare, and then the home decides. On the way, everyOwner is set if the commit may not return
+	// before the participants' owners have applied it. That is so under the cluster's setting `--acks all`, or if a part demands it.
+	var everyOwner atomic.Bool
 	allByDefault := message.AcksDefault.All(h.directory().Settings.Acks)
-	// In data format 5, a participant removes a freed allocation's name only in the second phase (RemovedLate); wait for it.
+	// Compatibility: in data format 5, a participant removes a freed allocation's name only in phase two, so wait for that too.
 	everyOwner.Store(allByDefault || names.RemovedLate(h.directory(), all))
 	errs := make([]error, len(others)) // kept in order, so that the combined error does not depend on which reply came first
 	_ = wait.Each(others, func(c message.CompanyID) error {
@@ -420,11 +425,14 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 		_, err = h.sendPart(ctx, home, m)
 	}
 	if err != nil {
-		committed := h.abort(ctx, m.Txn, home, m.Blocks) != nil // abort returns a reply only if the home has committed after all
+		// A participant or the home has refused, or a reply is missing. abort asks the home first, and returns a reply only if the
+		// home has committed after all.
+		committed := h.abort(ctx, m.Txn, home, m.Blocks) != nil
 		if !committed {
 			return err
 		}
-		err = h.resolveInDoubt(ctx, home, m) // only the reply was lost, so the second phase runs even without a receipt
+		// Only the reply was lost. From here on, err can only say that the receipt is missing, and phase two runs regardless.
+		err = h.resolveInDoubt(ctx, home, m)
 	}
 
 	// Phase two. The transaction has committed. Until a participant learns that, its readers ask the home, so this phase can

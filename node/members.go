@@ -60,7 +60,7 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 		Started:      n.announced,
 		StartupGrace: n.startupGrace(),
 		Far:          n.latency.Far,
-		Load:         func() uint16 { return uint16(n.jobs.Running()) },
+		Load:         func() uint16 { return uint16(n.jobs.Running()) }, // gossiped to the others; see loads
 	})
 	if err != nil {
 		return fmt.Errorf("start the failure detector: %w", err)

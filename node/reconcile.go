@@ -35,7 +35,8 @@ func (n *Node) reconcileLoop() {
 	n.adjustMemory()
 
 	for state.tick = 1; ; state.tick++ {
-		// round is closed when this round ends. If awaitRound has asked for the round, its channel takes the place of this one.
+		// round is closed when this round ends. If awaitRound has asked for the round, it supplies the channel. Otherwise nobody
+		// waits, and this one is only a placeholder.
 		round := make(chan struct{})
 		select {
 		case <-n.ctx.Done():
@@ -149,5 +150,6 @@ func (n *Node) changeInProgress() bool {
 	if len(n.directory.Load().Registers.Next) > 0 { // the registers are moving to a new set of members
 		return true
 	}
+	// A node that was one of the first members but is now joining has lost its disk, and waits to get replicas again.
 	return n.cfg.Join && !n.addedLater() && len(n.owners.Replicas()) == 0
 }

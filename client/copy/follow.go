@@ -16,8 +16,17 @@ import (
 )
 
 // This file keeps the copy connected. follow opens one stream after another. For each, connect lists the watched namespaces,
-// watches all documents, and starts sending their edits. receive applies the stream's events, and sendEdits sends the local
-// edits. A stream is replaced (renewed) after a failure, when the set of documents changes, and when Sync asks for it.
+// watches all documents, and starts sending their edits. Data then flows in both directions, with one goroutine for each
+// document that has work:
+//
+//	from the cluster   receive ─▶ c.inbox ─▶ drainInbox ─▶ applyEvent
+//	to the cluster     send ─▶ sendEdits ─▶ sendEdit
+//
+// Both change a document only through c.step(name, lasting, f), which calls f with the document's state, and applies and stores
+// the step that f returns, if any. always(s) is the f that returns s.
+//
+// A stream is replaced (renewed) after a failure, when the set of documents changes, and when Sync asks for it. Sync does so
+// because a new stream reports the current version of every document. It then waits until that stream has caught up.
 
 const (
 	requestTimeout = 10 * time.Second // for one request upstream
@@ -148,7 +157,8 @@ func (c *Copy) connect() error {
 }
 
 // renewWhenRequested runs alongside a stream, whose context is ctx. It looks for new documents periodically, and cancels the stream
-// with errRenewed when a new one is requested, unless confirm shows that the open one is as good.
+// with errRenewed when a new one is requested. It first tries a shortcut, c.confirm, which compares the copy with a new listing. If
+// all documents are current, the open stream counts as a new one that has caught up, and stays open.
 func (c *Copy) renewWhenRequested(ctx context.Context, cancel context.CancelCauseFunc) {
 	ticker := time.NewTicker(listInterval)
 	defer ticker.Stop()
@@ -164,7 +174,7 @@ func (c *Copy) renewWhenRequested(ctx context.Context, cancel context.CancelCaus
 			if current {
 				continue
 			}
-			if !attempted { // otherwise confirm has already waited
+			if !attempted { // the shortcut did not apply, so confirm has not yet given the stream time to catch up
 				c.awaitCaughtUp(ctx)
 			}
 			cancel(errRenewed)
@@ -222,8 +232,9 @@ func (c *Copy) setCluster(cluster string) error {
 	return c.keeper.Belong(cluster)
 }
 
-// beginStream starts a stream of all documents, and returns their known versions. Sync does not wait for those with which the
-// listing agrees. The others come first, so that the stream reports them first.
+// beginStream resets c.stream for a stream of all documents, and returns the versions that the copy has of them. A document is
+// pending unless the listing l shows that the copy already has its current version. Pending documents come first in the result,
+// so that the stream reports them first.
 func (c *Copy) beginStream(l listing) []client.Seen {
 	c.mu.Lock()
 	defer c.mu.Unlock()

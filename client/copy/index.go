@@ -10,12 +10,17 @@ import (
 	"dmalloc/message"
 )
 
-// Opening an intact file verifies the checksum of every record, but decodes only the documents that have edits to send or losses to
-// report. For the others it keeps an outline (the state without the content) and the position of the record that has their
-// content.
+// This file makes Open fast. The file is a log of records, most of which hold one step of one document, and decoding all of them
+// would be slow. Opening an intact file therefore verifies the checksum of every record, but keeps only an outline of most
+// documents (the state without the content), with the position of the record that has the content. load reads it when it is needed.
 //
-// To skim a step is to update the outline from it without decoding the content. That is not possible for every step. A document
-// with other steps after its last skimmed one is loaded, and those steps are replayed.
+// To skim a step is to update the outline from it without decoding the content. That is possible only for a step that contains
+// the whole document and leaves it at rest. To replay a step is to decode and apply it. For example:
+//
+//	whole document, edit, answer, checkpoint   the checkpoint is skimmed and replaces all before it; nothing is replayed
+//	whole document, edit, answer               the document is skimmed, and then loaded to replay the two other steps
+//
+// Close appends checkpoints, which turn the second case into the first.
 
 const scanBuffer = 256 << 10 // small enough to stay in the processor's cache between reading and verifying
 
@@ -23,8 +28,8 @@ const scanBuffer = 256 << 10 // small enough to stay in the processor's cache be
 type entry struct {
 	doc     *offline.Copy // an outline until load has been called
 	content extent        // the last record that Skim has applied to the outline
-	needed  int           // bytes of the last record that has the whole document
-	replays bool          // the next Open would have to replay records of this document
+	needed  int           // the size of the last record that has the whole document, which is the document's share of file.used
+	replays bool          // the document's last records cannot be skimmed, so opening the file has to replay them
 }
 
 // extent is the position of a record, including its header. Its size is 0 if there is no record.
@@ -34,7 +39,8 @@ type extent struct {
 	sum  uint32 // tells the record from another one that a later version of the file has in its place
 }
 
-// index reads an intact file. After any error, the caller has to start again with replayAll, which diagnoses and repairs damage.
+// index reads an intact file from the offset j.size on, and advances j.size to its end. After any error, the caller has to start
+// again with replayAll, which diagnoses and repairs damage.
 func (j *file) index() error {
 	// First pass: skim each step if that is possible, and otherwise remember where it is.
 	r := bufio.NewReaderSize(io.NewSectionReader(j.f, j.size, endOfFile), scanBuffer)
@@ -80,7 +86,7 @@ func (j *file) index() error {
 		}
 		e.content = here
 		e.replays = false
-		j.use(e, len(payload)) // only this record of the document is still needed
+		j.use(e, len(payload)) // sets e.needed
 	}
 
 	// Second pass: replay the steps that could not be skimmed.

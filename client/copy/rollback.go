@@ -8,14 +8,19 @@ import (
 	"dmalloc/internal/core/documents/offline"
 )
 
+// This file implements COPY6. The leader of a live document acknowledges edits from memory, so its death can lose them:
+//
+//  1. sendEdit remembers each acknowledged edit in c.acked, with the version that it has created.
+//  2. The stream reports that a range of versions is lost. If a remembered edit is among them, noteRollback records the range.
+//  3. The stream sends the document as it is now, and redo applies the lost edits to it again.
+
 const (
 	ackedRetention = 2 * time.Minute // the cluster reports lost versions for one minute
 	maxAckedEdits  = 4096
 	maxAckedBytes  = 16 << 20 // of all remembered edits
 )
 
-// ackedEdits are the edits that the cluster has acknowledged recently, oldest first. When the leader of a live document dies, some
-// of them may be lost, and the copy reapplies those (COPY6).
+// ackedEdits are the edits that the cluster has acknowledged recently, oldest first.
 type ackedEdits struct {
 	all   []ackedEdit
 	bytes int
@@ -120,7 +125,7 @@ func (c *Copy) redo(name string, survivors []string) error {
 		return &offline.Step{Kind: offline.Edited, When: now(), Changes: changes}, nil
 	})
 
-	if len(loss.Met)+len(loss.Dropped) > 0 {
+	if len(loss.Met)+len(loss.Dropped) > 0 { // there were conflicts, which the program is told about (COPY3)
 		c.mu.Lock()
 		c.events = append(c.events, Event{Kind: Lost, Name: name, Loss: loss})
 		c.broadcast()

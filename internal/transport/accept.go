@@ -12,9 +12,18 @@ import (
 	"dmalloc/message"
 )
 
-// This file is the listener's side of a connection. acceptLoop starts a goroutine for each new connection. That goroutine
-// performs the handshake (TLS, the dialer's hello, authentication, and the listener's hello), and then serves the connection
-// until it closes.
+// This file is the listener's side of a connection. acceptLoop starts a goroutine for each new connection, which runs serve:
+//
+//  1. serverHandshake performs TLS, reads the dialer's hello, authenticates the dialer, and sends the listener's hello. If the
+//     dialer is not admitted, it is told why, and the connection is closed.
+//  2. serve registers the connection. The dialer is either a client or another node, and the two are registered differently.
+//  3. conn.run exchanges frames until the connection closes.
+//
+// t.numAccepted enforces Limits.Connections. reserveConnection increments it during the handshake. Whichever function ends the
+// connection after that decrements it: serverHandshake if the rest of the handshake fails, and otherwise serve.
+//
+// A refusal has two audiences. refuse sends it to the peer, and t.refused reports it locally, to Config.Refused. sendRefusal
+// combines the two, and refuseHTTP is the form of refuse for a peer that speaks HTTP.
 
 // acceptBackoff separates the attempts to accept a connection while they fail.
 var acceptBackoff = backoff.Exponential{First: 5 * time.Millisecond, Max: time.Second}
@@ -63,7 +72,7 @@ func (t *Transport) serve(raw net.Conn) {
 		_ = raw.Close()
 		return
 	}
-	defer t.numAccepted.Add(-1) // the handshake has counted the connection
+	defer t.numAccepted.Add(-1) // releases what reserveConnection has counted
 
 	c := &conn{
 		t:           t,
@@ -79,22 +88,26 @@ func (t *Transport) serve(raw net.Conn) {
 	if c.class == classMessage {
 		c.user = t.localCaller(nc) // the peer's Unix user, if the kernel can tell
 	}
-	if valid := h.credentials.valid; valid != nil {
-		// Close the connection if its token is revoked (AUTH4).
-		stop := context.AfterFunc(valid, func() { c.close(errRevoked) })
+	if tokenLifetime := h.credentials.valid; tokenLifetime != nil {
+		// That context ends when the peer's token is revoked, which must close the connection (AUTH4).
+		stop := context.AfterFunc(tokenLifetime, func() { c.close(errRevoked) })
 		defer stop()
 	}
 	c.since.Store(int64(since))
 
-	if h.from == message.NoNode { // a client, which may later have to be asked how old it is (layouts.go)
+	// The dialer is either a client (NoNode) or a node.
+	if h.from == message.NoNode {
+		// Compatibility: the register service may later need to know whether the client's program predates data format 8. The
+		// probe sends nothing until then (layouts.go).
 		c.layouts = newLayoutProbe(c)
 	}
 	if isNode(h.from) {
+		// The node is evidently up, so this side's dialers for it stop backing off. Their connections stay open.
 		c.link = t.link(h.from)
 		c.link.noteHeard()
 		for i := range c.link.dialers {
-			const moved = false            // so this side's own connections to the node stay open
-			c.link.dialers[i].reset(moved) // the node is up, so stop backing off
+			const addressChanged = false
+			c.link.dialers[i].reset(addressChanged)
 		}
 	}
 
@@ -107,8 +120,12 @@ func (t *Transport) serve(raw net.Conn) {
 		}
 	}
 
-	_ = c.run(t.ctx)                     // no local request depends on an accepted connection; the dialer reports the failure
-	t.oldClients.disconnected(c.release) // only has an effect for a client from before format 6 (release.go)
+	_ = c.run(t.ctx) // no local request depends on an accepted connection; the dialer reports the failure
+
+	// Compatibility: the node counts the connected clients that predate data format 6 (release.go). If this was one, it no
+	// longer counts.
+	clientVersion := c.release
+	t.oldClients.disconnected(clientVersion)
 }
 
 // acceptedHello is the hello of an accepted connection, with the role and the credentials of its sender.
@@ -152,14 +169,14 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		err = nc.SetDeadline(time.Time{})
 	}
 	if err != nil {
-		t.numAccepted.Add(-1) // undoes the count of admitDialer
+		t.numAccepted.Add(-1) // releases what reserveConnection has counted
 		return nil, acceptedHello{}, false
 	}
 	return nc, acceptedHello{hello: h, role: t.peerRole(nc, h, creds.access), credentials: creds}, true
 }
 
-// admitDialer reads the dialer's hello, authenticates the dialer, and decides whether to accept the connection. If so, it counts
-// the connection in t.numAccepted. Otherwise it tells the dialer why, where that is possible.
+// admitDialer reads the dialer's hello, authenticates the dialer, and decides whether to accept the connection. If so, it has
+// called reserveConnection. Otherwise it tells the dialer why, where that is possible.
 func (t *Transport) admitDialer(nc net.Conn) (hello, credentials, bool) {
 	h, err := readHello(nc)
 	if err != nil {

@@ -27,6 +27,11 @@ var redialBackoff = backoff.Exponential{First: 20 * time.Millisecond, Max: Redia
 
 // dialer maintains the outgoing connection of one class to a neighbor. It dials on demand. After a failure it backs off
 // exponentially, and sends fail immediately in the meantime, so that callers do not wait for a dead node.
+//
+//	idle ──open──▶ dialing ──▶ connected ──closed──▶ backing off ──retryAt, or reset──▶ idle
+//	                  └─────────closed──────────────────▲
+//
+// Each dial gets a new queue, which accepts frames at once and ends with the connection.
 type dialer struct {
 	link    *link
 	class   class
@@ -223,8 +228,8 @@ func (o *dialer) lastError() error {
 	return o.lastErr
 }
 
-// reset clears the backoff, because there is new information about the node. If the node has moved, it also closes the
-// connection.
+// reset clears the backoff, because there is new information about the node. moved means that the node is no longer where the
+// connection leads, and then reset also closes the connection.
 func (o *dialer) reset(moved bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file matches replies to the requests that this side has sent. There are two kinds of request. A local one has a caller in
+// this process, which cancels it when it stops waiting. A proxied one is a client's request that this node has passed on to
+// another node. No caller cancels that, so the table limits the number of proxied requests, and lets them expire.
+
 // waiter receives the raw reply frames for a snapshot chunk or a proxied request. No method is called after reply or fail. Frames
 // are passed by value, because a pointer would make every incoming frame escape to the heap.
 type waiter interface {
@@ -81,7 +85,8 @@ func newPendingTable(limit int) *pendingTable {
 // add registers a request under a new ID, unless the table is full. It also fails the proxied requests that have expired.
 func (p *pendingTable) add(w *pendingRequest) (id uint64, ok bool) {
 	p.mu.Lock()
-	expired := p.removeExpired(w.started) // w.started is the present time, or 0 if there are no proxied requests to expire
+	now := w.started // the caller has just set it; it is 0 only if there are no proxied requests to expire
+	expired := p.removeExpired(now)
 
 	// Proxied requests may take only half of the table, so that clients cannot crowd out the node's own.
 	hasSpace := len(p.requests) < p.limit
@@ -142,7 +147,7 @@ func (p *pendingTable) take(id uint64, from message.NodeID) (pendingRequest, boo
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w, ok := p.requests[id]
-	if plantedMix { // only in a test of a planted bug, like plantedAnyone below
+	if plantedMix { // a planted bug, only in a test: give the reply to another request. plantedAnyone below is one too.
 		for other, o := range p.requests {
 			if other != id && o.to == from {
 				id = other

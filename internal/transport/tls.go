@@ -90,8 +90,8 @@ func (t *Transport) handleFailedTLS(nc net.Conn, first *firstBytes, err error) {
 	// crypto/tls sets Conn in this error if the peer's first bytes were not TLS at all.
 	var badRecord tls.RecordHeaderError
 	plaintext := errors.As(err, &badRecord) && badRecord.Conn != nil
-	// A shell without certificates sends this HTTP request. It must get a refuse frame, because older shells would take an HTTP
-	// response for a sign of the wrong port.
+	// Compatibility: a shell whose hello was refused for lack of certificates tries the port again with the HTTP request
+	// shellLookup. It must get a refuse frame, because older shells would take an HTTP response for a sign of the wrong port.
 	isShellLookup := string(first.head[:len(shellLookup)]) == shellLookup
 	switch {
 	case !plaintext:

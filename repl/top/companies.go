@@ -136,8 +136,9 @@ func (f *frame) matrix() (owners func(picture.Company) cell, title string) {
 		widest = max(widest, len(n.ID.String()))
 	}
 
-	// A node's column has space for "n", its ID and a gap. If that gets too wide, the "n" is left out. If the columns still need
-	// more than four fifths of the screen, the owners are listed instead.
+	// A node's column has space for its ID and two more characters, "n" and a gap. If those extra characters take more than
+	// matrixShare fifths of the screen, the "n" is left out. If the columns then need more than four fifths, the owners are listed
+	// instead.
 	columnWidth := widest + 2
 	if f.width > 0 && len(f.Nodes)*columnWidth > f.width*matrixShare/5+len(f.Nodes)*widest {
 		columnWidth = widest + 1

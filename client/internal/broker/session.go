@@ -21,13 +21,17 @@ const (
 
 // Session registers the documents of one namespace that are watched through a client. The broker keeps the registration only in
 // memory, and only while Run renews it.
+//
+// Set marks a document as dirty, and Run's next request tells the broker. The broker asks the pager to supply the document, and
+// passes the answer on in a later reply. If the broker has lost the registration, or a request fails, all watched documents become
+// dirty again.
 type Session struct {
 	client    Client
 	namespace string
-	answered  func(fresh map[string]bool)
+	answered  func(fresh map[string]bool) // receives the pager's answers; see NewSession
 
-	mu        sync.Locker // the owner's; guards the fields below
-	watched   map[string]bool
+	mu        sync.Locker     // belongs to the caller of NewSession; guards the fields below
+	watched   map[string]bool // the IDs of the documents that have a watcher
 	dirty     map[string]bool // documents that the broker has yet to be told about
 	interrupt func()          // ends the long poll in progress; may be nil
 }

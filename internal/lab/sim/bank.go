@@ -86,8 +86,8 @@ func (w *world) closeBank(c *client) {
 	}
 }
 
-// set returns the item that adds delta to an account that was read with the given balance. A word is incremented regardless of
-// its value.
+// set returns the item that adds delta to an account that was read with the given balance. A word needs only delta, whereas a
+// key is overwritten with the sum.
 func (x *account) set(balance, delta uint64) message.Item {
 	if x.at != 0 {
 		return message.Item{Kind: message.AddWord, Address: x.at, Value: delta}

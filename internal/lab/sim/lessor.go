@@ -8,8 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// This file is the leader's side of leases, the lessor. Each owner times its company's leases in owner.watch. The leader
-// proposes EXPIRE for a lease that is over, and asks a holder to give up a lease that blocks a request.
+// This file is the leader's side of leases, the lessor. Each owner times its company's leases in owner.watch, a leases.Timers
+// that has nothing to do with watching documents. The leader proposes EXPIRE for a lease that is over, and asks a holder to give
+// up a lease that blocks a request. o.heap is the owner's copy of the company's state, and is nil while its node is down.
 
 // leaseClockRate is how much faster than simulated time the lease clocks run, so that many leases start and end in one history.
 const leaseClockRate = 4

@@ -12,25 +12,31 @@ type node struct {
 	id          message.NodeID
 	incarnation uint64 // incremented when the node loses its disk
 	starts      uint64 // of this incarnation
-	up          bool
-	frozen      bool     // paused; its events wait in deferred
-	cutOff      bool     // partitioned from the other nodes
-	deferred    []func() // events that arrived while it was frozen
-	owners      []*owner // its replicas of companies, including those whose data is lost or that were removed
-	registers   *registerReplica
-	holder      *holder            // nil before its first lease
-	drift       int64              // of its clock, in hundredths of a percent
-	dir         *message.Directory // this node's view of the directory, which may be stale
-	self        *session           // for the node's own requests
-	mover       *registerMover     // set while it carries out a change of the registers' members
-	run         int                // incremented at each start and stop, which cancels its pending events
-	downAt      int64
-	frozenAt    int64
-	frozenFor   int64 // total time spent frozen
-	stalls      int   // how often it was frozen for long enough to notice; see sendRequest
-	admitted    bool  // it was admitted, but its process has not started yet
-	planning    bool  // a change that it proposed is on its way to the directory
-	retiring    bool  // its disk is lost, and the directory does not know its new incarnation yet
+	drift       int64  // of its clock, in hundredths of a percent
+
+	// The state of its process, which the faults change.
+	up       bool
+	run      int   // incremented at each start and stop, which cancels its pending events
+	downAt   int64 // when it last stopped
+	cutOff   bool  // partitioned from the other nodes
+	admitted bool  // it is being added to the cluster, and stays down until the directory has replied
+	retiring bool  // its disk is lost, and it stays down until the directory knows its new incarnation
+
+	// A frozen process is paused, but keeps its memory.
+	frozen    bool
+	deferred  []func() // events that arrived while it was frozen, and run when it thaws
+	frozenAt  int64    // when it was last frozen
+	frozenFor int64    // total time spent frozen
+	stalls    int      // how often it was frozen for long enough to notice; see sendRequest
+
+	// What runs on it.
+	owners    []*owner // its replicas of companies, including those whose data is lost or that were removed
+	registers *registerReplica
+	holder    *holder            // nil before its first lease
+	dir       *message.Directory // this node's view of the directory, which may be stale
+	self      *session           // for the node's own requests
+	mover     *registerMover     // set while it carries out a change of the registers' members
+	planning  bool               // a change that it proposed is on its way to the directory
 }
 
 func newNode(w *world, id message.NodeID) *node {

@@ -49,6 +49,8 @@ func (s *session) finished(seq uint64) {
 
 // call is a request with all its attempts. It calls end at most once, either with the reply or, after a timeout, with nil. After
 // a timeout, the argument sent reports whether the request may have taken effect.
+//
+// attempt sends the request and sets a timer. A final reply ends the call. A refusal, or the timer, leads to the next attempt.
 type call struct {
 	s        *session
 	company  message.CompanyID
@@ -59,11 +61,13 @@ type call struct {
 	sent     bool  // an attempt may have taken effect
 	finished bool
 	ended    []message.Txn // prepared transactions that a read met, and that had finished at their homes
-	foreign  bool          // its sequence number belongs to another session
-	x        *cell         // the cell, if a lease holder may serve the request
-	via      *holder       // the holder to ask before the company
-	mayCache bool          // the holder may cache the write
 	end      func(a *message.Message, sent bool)
+
+	// These are for requests that go through a lease holder (leaseclient.go).
+	x        *cell   // the cell, if a lease holder may serve the request
+	via      *holder // the holder to ask before the company; nil once the call goes to the company
+	mayCache bool    // the holder may cache the write
+	foreign  bool    // the request has another session's sequence number, which this call must not retire
 }
 
 // do sends a request and retries until the timeout. A logged request, which is one that goes into the log, keeps its sequence

@@ -10,16 +10,24 @@ import (
 	"dmalloc/message"
 )
 
+// This file tells the linearizability check about cached writes that are lost.
+//
+// With write-back, a holder acknowledges a write that is only in its cache. If the holder dies, or the lease ends before the
+// write-back, the word reverts to its value in the log. That is allowed, so the history gets one more write, an opRevert, which
+// stores that value. For a word that is 5 in the log:
+//
+//	the holder caches 7       x.absorbed gets a cachedWrite; x.committed stays 5
+//	the holder loses the 7    recordLoss marks the cachedWrite as lost            these two happen
+//	the log ends the lease    onLeaseEnded stores 5 in x.ends[token]              in either order
+//	both have happened        revert removes the cachedWrite, and adds an opRevert of 5
+//
+// If the 7 reaches the log instead, onCommit removes the cachedWrite, and nothing is added to the history.
+//
+// The opRevert may take effect at any time between its call and its return. Its call is the moment at which the write was cached.
+// Its return needs both events: until the lease has ended, no other node can read the word, and until the holder has noticed the
+// loss, it may still return the 7.
+
 // cachedWrite is a write that a lease holder has absorbed: it is in the holder's cache but not yet in the log.
-//
-// If the holder dies, or the lease ends before the write-back, the write is lost and the word reverts to its value in the log.
-// The linearizability check models this as one more write (opRevert), which stores the value that the log had at the end of the
-// lease. A cell x has its cached writes in x.absorbed, its value in the log in x.committed, and in x.ends the value that the log
-// had at the end of each lease.
-//
-// The revert starts after the lost write, because until then the holder could read its own cached value. It returns once two
-// things have happened: the log has ended the lease, before which no other node can read the word, and the holder has noticed
-// the loss, after which it no longer returns the lost value.
 type cachedWrite struct {
 	by    *holder
 	value uint64

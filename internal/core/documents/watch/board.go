@@ -8,9 +8,20 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the Board's data structures, adds and removes subscriptions, and limits the memory of the copies. Events and
-// requests are not produced here. Instead, b.queue(it) makes Next examine an item for an event (events.go), and b.queueCheck(c)
-// schedules a check of a copy if it needs one (input.go).
+// This file has the Board's data structures, adds and removes subscriptions, and limits the memory of the copies.
+//
+// Many watchers may watch the same document, but the Board fetches and stores it only once. An item connects one watcher to that
+// shared copy, and remembers what the watcher has been told:
+//
+//	item  one for each watcher and document  the state that the watcher has
+//	Copy  one for each document              the newest state that the Board knows, and how current it is
+//	feed  one for each company               how far its changes have been received, and the requests to send to it
+//
+// Events and requests are not produced here. After a change, the code in this file only calls these methods:
+//
+//	b.queue(it)      makes Next compare the item with its copy, which may produce an event or request a read (events.go)
+//	b.queueCheck(c)  schedules a check of the copy, if it needs one (input.go)
+//	b.account(c)     recomputes the copy's memory, and evicts copies if the total is too high (below)
 
 const (
 	// DefaultLimit is the default memory limit for a Board's copies, in bytes.
@@ -30,86 +41,111 @@ const (
 type Board struct {
 	Limit int // memory limit for copies, in bytes; 0 means DefaultLimit
 
-	feeds       map[message.CompanyID]*feed
-	copies      map[string]*Copy // by key
-	bytes       int              // the memory that the copies use
-	unwatched   *list.List       // LRU list of copies without watchers, oldest first
-	delivered   *list.List       // LRU list of copies whose watchers are all up to date
-	undelivered *list.List       // LRU list of the other copies
-	woken       []*Watcher       // the watchers that may have new events; Woken returns them
-	hasRequests bool             // a read or check was queued since the last call of HasRequests
+	feeds  map[message.CompanyID]*feed
+	copies map[string]*Copy // by key
+
+	// Each copy that uses memory is in one of three LRU lists, oldest first. account evicts from the lists in this order.
+	unwatched   *list.List // copies without watchers
+	delivered   *list.List // copies whose watchers are all up to date
+	undelivered *list.List // copies that a watcher has yet to examine (Copy.waiting > 0)
+	bytes       int        // the memory that all copies use
+
+	woken       []*Watcher // the watchers that may have new events; Woken returns them
+	hasRequests bool       // a read or check was queued since the last call of HasRequests
 }
 
 // feed is the state of one company's change feed.
 type feed struct {
-	cursor      uint64 // 0 if the feed has not started
-	copies      []*Copy
-	watched     int     // number of items
+	cursor      uint64  // the log index up to which changes have been received; 0 if the feed is not running
+	copies      []*Copy // the copies of the company's documents, in no order
+	watched     int     // the number of items of these copies
 	reads       []*Copy // copies to read
 	checks      []*Copy // copies to revalidate
 	unreachable bool    // the company's owners cannot be reached
 	since       int64   // since when, in milliseconds on the caller's clock
 
-	renewed map[string]lostRange // by key: the versions that the last change of leader lost; see Renewed
-	gaps    []lostRange          // versions of any document that earlier leaders may have lost
+	// The revs that changes of leader have lost. Renewed (input.go) sets these fields, and feed.loss looks a rev up in them.
+	renewed map[string]lostRange // for the last change of leader: the exact range of each document, by key
+	gaps    []lostRange          // for earlier changes, only ranges that apply to all of the company's documents
 }
 
-// lostRange records that a new leader changed a document's version from before to after. The versions in between are lost.
-type lostRange struct{ before, after uint64 }
+// lostRange is a range of lost revs, which excludes both of its bounds. The zero value means that nothing was lost.
+type lostRange struct {
+	before uint64 // the last rev that reached the log
+	after  uint64 // the rev with which the new leader continued
+}
 
 func (r lostRange) contains(rev uint64) bool { return r.before < rev && rev < r.after }
 
-// Copy is the locally cached state of a document. Its reads and checks are numbered, so that a watcher can wait for the reply to
-// a request that was sent after it joined.
+// Copy is the locally cached state of a document. The feed and the replies of the cluster update it (input.go).
 type Copy struct {
 	Company message.CompanyID
 	Key     string
 
-	state         *State            // nil if nothing is known
-	history       []*State          // earlier states, oldest first
-	knownIndex    uint64            // state includes all log entries up to this one
-	partialIndex  uint64            // state includes at least one change of this entry
-	requiredIndex uint64            // state is up to date once knownIndex reaches this entry
-	stale         bool              // the document is known to have changed
-	readQueued    bool              // it is in feed.reads
-	checkQueued   bool              // it is in feed.checks
-	reading       bool              // a read is in flight
-	requests      uint64            // number of the last read or check that was sent
-	answered      uint64            // number of the last one that was answered
-	minRequest    uint64            // checks are sent until answered reaches it: the highest item.minRequest, or pagerRequest
-	pagerRequest  uint64            // the first request sent after a custom pager supplied the document
-	source        source            // whether a custom pager has confirmed the document
-	buffered      []message.FeedRow // changes that arrived while a read was in flight
-	items         []*item           // its subscriptions
-	acked         uint64            // version produced by the caller's own edit, which the writer may learn before the feed reports it
-	waiting       int               // number of items that are in their watcher's queue, and so may still need state or history
-	pos           int               // index in feed.copies
-	lru           *list.List        // the list that holds element
-	element       *list.Element     // nil if the copy uses no memory
-	charged       int               // its share of Board.bytes
+	// The content.
+	state   *State   // nil if nothing is known; only a rev, without Stored, if the content was evicted or never read
+	history []*State // earlier states, oldest first, so that a watcher that lags can get only the changes
+
+	// How current state is, in indexes of the company's log. A copy is fresh if knownIndex has reached requiredIndex, and it is
+	// not stale. Otherwise it needs a check or, if it is stale, a read.
+	knownIndex    uint64 // state includes all entries up to this one; replies and applied changes raise it
+	requiredIndex uint64 // the start of the feed raises it, and so does a change that could not be applied to state
+	partialIndex  uint64 // the entry of the last change applied from the feed, which may have further changes of the document
+	stale         bool   // the document is known to have changed since state
+
+	// The requests in progress.
+	readQueued  bool              // the copy is in feed.reads
+	checkQueued bool              // the copy is in feed.checks
+	reading     bool              // a read is in flight
+	buffered    []message.FeedRow // the changes that arrived during that read, which are applied after its reply
+
+	// Reads and checks are numbered in one sequence. To wait for a reply that is newer than the present moment, a caller notes
+	// requests+1, and waits until answered has reached that number.
+	requests     uint64 // the last request that was sent
+	answered     uint64 // the last request that was answered
+	minRequest   uint64 // the highest number that an item or the pager waits for; checks are sent until it is answered
+	pagerRequest uint64 // the number that was noted when a custom pager supplied the document (WATCH7)
+
+	// source says whether the watchers have to wait for a custom pager (source.go). Its zero value, confirmed, means that they
+	// do not, either because the pager has supplied the document or because there is no pager.
+	source source
+	// acked is the rev of the caller's own last edit (see Acked). Its loss is reported even if the feed never showed that rev.
+	acked uint64
+
+	// The copy's place in the Board.
+	items   []*item       // its subscriptions
+	waiting int           // how many of them are in their watcher's queue, and so may still need state or history
+	pos     int           // its index in feed.copies
+	lru     *list.List    // the LRU list that holds element
+	element *list.Element // nil if the copy uses no memory
+	charged int           // its share of Board.bytes
 }
 
 // item is one watcher's subscription to one document.
 type item struct {
-	w          *Watcher
-	c          *Copy
-	name       string // the watcher's name for the document
-	pos        int    // index in Copy.items
-	rev        uint64 // the rev that the watcher has: the last one delivered, or the one that it claimed when it joined
-	sameRev    uint64 // a later rev with the same content, or 0
-	hash       string // the hash of the content that the watcher has, or ""
-	hasState   bool   // the watcher has some state of the document
-	gone       bool   // the watcher knows that the document does not exist
-	fresh      bool   // the watcher was told that its state is current
-	sync       bool   // the watcher wants no event before a fresh one
-	minRequest uint64 // no state is fresh until this request or a later one is answered; 0 for no constraint
+	w    *Watcher
+	c    *Copy
+	name string // the watcher's name for the document
+	pos  int    // index in Copy.items
 
-	pendingLoss  lostRange // a loss to report, which includes the watcher's last version; zero if none
-	reportedLoss uint64    // the end of the last loss that was reported
+	// What the watcher has. Join sets these fields from the watcher's own claim, and each event updates them.
+	hasState bool   // it has some state of the document: either content, or the knowledge that there is none
+	gone     bool   // that state is that the document does not exist
+	rev      uint64 // the rev of that state; 0 if it is unknown
+	sameRev  uint64 // a later rev with the same content, or 0
+	hash     string // the hash of that content, or ""
+	fresh    bool   // the watcher has been told at least once that its state is current
 
-	queued   bool // it is in Watcher.queue
-	reading  bool // it has a place in its watcher's read window
-	uncached bool // it was told that the document is not cached, and that the pager is unavailable
+	// What the watcher waits for.
+	sync       bool   // it wants no event before a fresh one
+	minRequest uint64 // no state is fresh for it until Copy.answered has reached this number; 0 for no constraint
+
+	pendingLoss  lostRange // a loss that Next has yet to report to the watcher; zero if none
+	reportedLoss uint64    // the upper bound of the last loss that was reported
+
+	queued   bool // the item is in Watcher.queue
+	reading  bool // the item has a place in its watcher's read window
+	uncached bool // the watcher was told that the document is not cached, and that the pager is unavailable
 }
 
 // Watcher is a subscriber to a set of documents.
@@ -121,7 +157,7 @@ type Watcher struct {
 	head            int     // index of the first unprocessed item in queue
 	parked          []*item // items that wait for a place in the read window
 	reading         int     // number of items that have a place in the read window
-	size            int     // decaying maximum of the sizes of the documents that were read
+	size            int     // about the largest size of the recently read documents, which determines the size of the read window
 	unreachable     int     // number of items whose owners cannot be reached
 	toldUnreachable bool    // the last Reachability event reported unreachable owners
 	woken           bool    // it is running, or is in Board.woken
@@ -203,7 +239,10 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 		it.w.unreachable++
 	}
 
-	if it.sync || it.rev > c.knownIndex { // the cached state may be older than what the watcher knows, so it needs a new request
+	// The item must wait for a new request if the watcher asks for that (sync), or may have a newer state than the copy. A rev can
+	// be compared with a log index here, because it is never lower than the index of the entry that created it. So the copy
+	// includes every rev up to knownIndex. It may include a higher one too, and then the request is merely unnecessary.
+	if it.sync || it.rev > c.knownIndex {
 		it.minRequest = c.requests + 1
 		c.minRequest = it.minRequest
 	}
@@ -257,7 +296,7 @@ func (b *Board) detach(it *item) {
 	b.dropHistory(c)
 	unwatched := last == 0
 	if unwatched {
-		c.source = confirmed // the initial value, because the namespace may have another pager when the next watcher comes
+		c.source = confirmed // stop waiting for the pager, because the namespace may have another when the next watcher comes
 	}
 	if unwatched && (c.state == nil || c.state.Stored == nil) { // Stored is the content
 		b.forget(c)
@@ -278,12 +317,13 @@ func (b *Board) Rename(w *Watcher, where func(name string) (message.CompanyID, s
 			b.transfer(it.c, company)
 		case key != it.c.Key: // another document
 			b.detach(it)
-			// The revs of the two documents are unrelated.
+			// The revs of the two documents are unrelated, so the content that the watcher has no longer counts as a state. But
+			// a watcher that was told "does not exist" keeps that state, and is not told so again.
 			it.rev = 0
 			it.sameRev = 0
 			it.hash = ""
-			it.hasState = it.gone // only the knowledge that the document does not exist carries over
-			it.minRequest = 0     // it counts requests for the old copy
+			it.hasState = it.gone
+			it.minRequest = 0 // it counts requests for the old copy
 			b.attach(it, company, key)
 		}
 	}
@@ -314,7 +354,7 @@ func (b *Board) transfer(c *Copy, company message.CompanyID) {
 	to.copies = append(to.copies, c)
 	to.watched += len(c.items)
 
-	// Reset everything that refers to the old company's log or requests.
+	// Reset the log indexes and the requests in progress, which belong to the old company. The state stays, and is checked.
 	c.knownIndex = 0
 	c.partialIndex = 0
 	c.requiredIndex = to.cursor
@@ -372,7 +412,7 @@ func (b *Board) Rows() (all []Row) {
 			Key:      c.Key,
 			Name:     c.items[0].name,
 			Watchers: len(c.items),
-			Fresh:    b.fresh(c) && c.source == confirmed, // with a custom pager, the pager must also have supplied it
+			Fresh:    b.fresh(c) && c.source == confirmed, // up to date, and not waiting for a custom pager
 		}
 		if c.state != nil && !c.state.Gone {
 			r.Rev = c.state.Rev

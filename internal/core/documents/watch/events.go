@@ -161,6 +161,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 		return Event{}, false
 	}
 
+	// Handle the cases in which no content is sent. The first that applies wins: a watcher that knows s needs nothing else.
 	e := Event{Name: it.name, State: s, Hash: s.Hash, Fresh: fresh, Cached: it.awaitsPager(), Memo: s.Memo}
 	switch {
 	case it.knows(s):
@@ -183,7 +184,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 		b.requestRead(it)
 		return Event{}, false
 	case it.hasState && !fresh && (it.rev == 0 || it.rev > s.Rev):
-		return Event{}, false // the watcher's state may be newer
+		return Event{}, false // s is not known to be current, and the watcher's rev is unknown or higher, so s may be a step back
 	}
 
 	// Send only the changes if the history still has the watcher's state. The watcher knows that state under it.rev, and

@@ -16,6 +16,9 @@ import (
 //
 // b.queue(it) makes Next examine an item, which may produce an event or request a read. In a row of the feed, Index is the log
 // entry, Before and Version are the document's revs before and after it, and Edit is the edit if the feed carries it.
+//
+// Revs and log indexes are on one scale: a rev is never lower than the index of the entry that created it. That is why an index
+// can serve as a bound for revs below.
 
 // Begin records that a company's feed starts at cursor. Every copy must be validated up to that index.
 func (b *Board) Begin(id message.CompanyID, cursor uint64) {
@@ -34,9 +37,10 @@ func (b *Board) Begin(id message.CompanyID, cursor uint64) {
 	}
 }
 
-// Renewed is called after Begin when a new leader serves the live documents. That leader has only the versions that reached the
-// log, and gives each document a new, higher version. Each row has the version from the log in Before, and the new one in
-// Version. A copy with a version between the two has been rolled back: its watchers saw a state that is lost.
+// Renewed is called after Begin when a new leader serves the live documents, whose edits are acknowledged from memory. That leader
+// has only the versions that reached the log, and gives each document a new, higher version. Each row has the version from the
+// log in Before, and the new one in Version. For a row with Before 10 and Version 20, a copy at version 10 keeps its content and
+// becomes version 20. A copy at version 12 has been rolled back: its watchers saw a state that is lost.
 func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 	f := b.feed(id)
 	if len(rows) > 0 {
@@ -62,7 +66,7 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 			continue
 		}
 		if r.Version == 0 || c.state.Rev != r.Before || c.reading || c.stale {
-			continue // it has to be read
+			continue // the copy cannot simply be renumbered; a read or a check brings it up to date
 		}
 
 		// The copy has the content that is in the log, so only its version changes.
@@ -79,16 +83,17 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 	}
 }
 
-// loss returns the lost versions of a document that include rev, or the zero value. The newest leader knows exactly which version of
-// each document was written back. For earlier leaders there are only the company's gaps.
+// loss returns the range of lost versions of a document that contains rev, or the zero value if rev is not lost. For the last
+// change of leader, f.renewed has the document's exact range. For earlier ones there are only f.gaps, which are the same for all
+// documents.
 func (f *feed) loss(key string, rev uint64) lostRange {
 	exact := f.renewed[key]
 	if exact.contains(rev) {
 		return exact
 	}
 	for _, gap := range f.gaps {
-		// If the document's logged version is inside the gap, the document was written back then, and the gap does not apply to
-		// it.
+		// exact.before is the document's version in the log. If that is inside the gap, the leader of that time did write the
+		// document to the log, and the gap does not apply to it.
 		if gap.contains(rev) && !gap.contains(exact.before) {
 			return gap
 		}
@@ -197,7 +202,8 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 	switch {
 	case r.Cause == message.CauseMoved: // a read will find its new company
 	case r.Version == 0: // the document was removed
-		next = &State{Rev: max(r.Before, r.Index-1), Gone: true} // below r.Index, because the same entry may re-create it
+		// A removal has no rev of its own. It gets one below r.Index, because the same entry may create the document again.
+		next = &State{Rev: max(r.Before, r.Index-1), Gone: true}
 	case r.Edit != nil:
 		next = c.state.merged(r)
 	}

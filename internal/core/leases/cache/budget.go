@@ -205,6 +205,7 @@ func (c *Cache) brokenRule(h *heldLease, n uint64, p *page, published *image) st
 	inHeap := p.heapIndex >= 0
 	inLease := p.lease == h && h.first <= n && n <= h.last
 
+	// The conditions of a case, which commas separate, are the different ways to violate that invariant.
 	switch {
 	case n != p.number || !inLease || h.gone:
 		return "misplaced page"

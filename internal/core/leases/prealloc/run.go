@@ -60,41 +60,49 @@ type Out struct {
 	Slot    int
 }
 
-// The blocks of a run are handed out in order, so a few indexes describe its state:
+// reservation is the node's state of one run. Its blocks are handed out in order, so a few indexes into blocks describe it:
 //
 //	0 ────────── claimed ────────── handed ──────── end ──────────── len(blocks)
 //	  handed out,        handed out,         open        reserved,
 //	  and claimed        not claimed                     not open
-
-// reservation is the node's state of one run. Its counters are indexes into blocks.
+//
+// The node and the company may disagree about which blocks are open while a Claim is unanswered. The node therefore keeps two
+// bounds. end is the safe one for handing out blocks: it falls when a closing Claim is sent, and rises only with a reply. maxEnd is
+// the safe one for deciding that the run is closed: it rises when an opening Claim is sent, and falls only with a reply.
 type reservation struct {
-	company        message.CompanyID
-	number         uint64
-	blocks         []message.Addr
-	handed         int           // blocks handed out
-	claimed        int           // blocks that the company knows were handed out
-	end            int           // blocks below it may be handed out
-	maxEnd         int           // blocks below it may be open at the company; can exceed end if a reply was lost
-	claims         uint64        // number of Claims sent; see Ask.Order
-	slot           int           // see Out.Slot
+	company message.CompanyID
+	number  uint64
+	blocks  []message.Addr
+	slot    int // see Out.Slot
+
+	claimed int // the company has confirmed that the blocks below it were handed out
+	handed  int // the blocks below it were handed out; Take advances it
+	end     int // the blocks below it may be handed out
+	maxEnd  int // the blocks below it may be open at the company
+
+	// What Due needs to choose the next request.
 	inFlight       bool          // a Claim or Settle is in flight
+	claims         uint64        // number of Claims sent; see Ask.Order
+	retryAt        time.Duration // no request is sent before this time, because the last one has failed
 	unclaimedSince time.Duration // when the oldest unclaimed block was handed out
-	retryAt        time.Duration // no request is sent before this time
-	mustClose      bool          // claim the blocks handed out and close the rest, without delay
-	closedAt       time.Duration // when the run was last closed, or -1; only a request after that opens it again
+	mustClose      bool          // CloseAll or CloseRunOf wants the run closed without delay
+	closedAt       time.Duration // when the run was last closed, or -1; only a Take after that opens it again
 	settling       bool          // the run is being returned, and hands out no more blocks
 }
 
 // left returns the number of blocks that have not been handed out.
 func (r *reservation) left() int { return len(r.blocks) - r.handed }
 
-// sizeClass holds the runs of one block size, in the order in which they are used.
+// sizeClass holds the runs of one block size, in the order in which they are used, and tracks the demand for that size.
+//
+// A size is busy if Take was called for it less than Burst ago, and otherwise idle. A busy size keeps its open blocks. It is in
+// demand if that Take also followed the one before it within Burst. Only a size in demand gets more blocks.
 type sizeClass struct {
 	size      uint64
 	runs      []*reservation
-	lastTake  time.Duration // when a block was last requested
-	used      bool          // a block has been requested
-	burst     bool          // the last two requests were less than Burst apart
+	lastTake  time.Duration // when Take was last called for the size
+	used      bool          // Take has been called, so lastTake is valid
+	burst     bool          // the last two calls of Take were less than Burst apart
 	inFlight  bool          // a request for a new run (an Ask of the kind Run) is in flight
 	mustClose bool          // close that new run as soon as it arrives; CloseAll sets it
 	retryAt   time.Duration // no new run is requested before this time
@@ -115,7 +123,7 @@ func New(blocks int) *Pool {
 	return &Pool{runLength: blocks, classes: map[uint64]*sizeClass{}, lastCloseAll: -1}
 }
 
-// Take hands out an open block of the given size, if there is one. If kick is true, a request may have become due, and the caller
+// Take hands out an open block of the given size, if there is one. If kick is true, an Ask may have become due, and the caller
 // should call Due without waiting for its timer.
 func (pool *Pool) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
 	if pool.ended || pool.runLength == 0 || size == 0 || size > message.MaxRunSize {
@@ -192,7 +200,8 @@ func (pool *Pool) sorted() []*sizeClass {
 	return all
 }
 
-// Due returns the requests to send now, and the time until another can become due without a new event.
+// Due returns the requests to send now, and the time until another can become due without a new event. For each size, it first
+// collects the Claim or Settle of each run, and then decides whether to reserve another run.
 func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	wait = idleTimeout
 	wakeAt := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) } // shortens wait so that it ends by t
@@ -201,9 +210,9 @@ func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	}
 
 	for _, c := range pool.sorted() {
-		busy := c.used && now-c.lastTake < Burst // the last request was recent; c.burst also requires one shortly before it
-		left := 0                                // blocks that the runs can still hand out
-		first := true                            // all runs before r are used up, so r is the one that Take needs
+		busy := c.used && now-c.lastTake < Burst
+		left := 0     // blocks that the runs can still hand out
+		first := true // all runs before r are used up, so r is the one that Take needs
 		for _, r := range c.runs {
 			if r.settling {
 				continue
@@ -226,7 +235,7 @@ func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 			wakeAt(c.lastTake + Burst) // the size is idle from then on, and its runs must be closed
 		}
 
-		// Reserve another run if the size is in demand and its runs are nearly used up.
+		// Reserve another run if the size is in demand and its runs are nearly used up. Demand from before CloseAll does not count.
 		inDemand := busy && c.burst && c.lastTake > pool.lastCloseAll
 		runningLow := left <= pool.runLength/4
 		if !inDemand || !runningLow || c.inFlight || pool.freeSlot() < 0 {
@@ -243,8 +252,8 @@ func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	return asks, wait
 }
 
-// dueForRun returns the Claim or Settle that is due for r, if any. busy means that the size was requested within Burst, and first
-// that all earlier runs of the size are used up.
+// dueForRun returns the Claim or Settle that is due for r, if any. busy says whether the size is busy (see sizeClass), and first
+// that all earlier runs of the size are used up. If a Claim will be due later, dueForRun passes that time to wakeAt.
 func (pool *Pool) dueForRun(
 	c *sizeClass,
 	r *reservation,
@@ -272,6 +281,8 @@ func (pool *Pool) dueForRun(
 	canOpenMore := r.end < len(r.blocks)
 	hasUnclaimed := r.handed > r.claimed
 
+	// The first case that applies wins: close, open more, report, wait to report, settle. Every Claim also reports the blocks that
+	// were handed out, so the first two cases make the third unnecessary.
 	switch {
 	case r.mustClose || idleButOpen:
 		r.end = r.handed // RUN1: stop handing out the blocks that are being closed
@@ -408,7 +419,7 @@ func (pool *Pool) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, no
 	r.claimed = max(r.claimed, int(a.Handed))
 	r.unclaimedSince = now
 	r.maxEnd = int(min(end, uint64(len(r.blocks))))
-	closedRun := a.Handed == a.End
+	closedRun := a.Handed == a.End // the Claim left no block open
 	if closedRun {
 		// Nothing has been handed out since the Claim was sent.
 		r.end = r.handed

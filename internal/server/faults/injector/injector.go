@@ -71,7 +71,8 @@ func (in *Injector) Execute(ctx context.Context, m *message.Message) (any, error
 		return in.current(), nil
 	}
 
-	// The node with the lowest ID among those that answer makes all changes, so that concurrent ones are not lost.
+	// The node with the lowest ID among those that answer makes all changes, so that concurrent ones are not lost. The exchange
+	// finds that node. A request is forwarded at most once.
 	members := in.exchange(ctx)
 	first := in.host.ID()
 	for id, err := range members {
@@ -90,7 +91,7 @@ func (in *Injector) Execute(ctx context.Context, m *message.Message) (any, error
 
 	result, err := in.change(m, members)
 	if err == nil {
-		in.exchange(ctx)
+		in.exchange(ctx) // spreads the change
 	}
 	return result, err
 }

@@ -117,8 +117,10 @@ func checkUnlistedLogs(dir string, files databaseFiles, m *manifest) error {
 	return nil
 }
 
-// checkLogs checks the live log files and their indexes. It goes from newest to oldest, because an index may refer to an earlier
-// log file for the latest Raft state and snapshot.
+// checkLogs checks the live log files and their indexes. An index refers to records by their offsets, and a record must begin at
+// each of them (TANLOG4). Reading an index adds its offsets to refs, and checking a log file takes out those that point into it.
+// An index may refer to an earlier log file, for the latest Raft state and snapshot, so the files are checked from newest to
+// oldest.
 func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *replica) error {
 	live := m.liveLogs()
 	refs := &recordRefs{byLog: map[uint64][]recordRef{}} // the offsets that the indexes read so far refer to

@@ -6,10 +6,15 @@ import (
 
 // Package logfile extends a log file ahead of its data, and fills the new space with a pattern. After a crash, the last complete
 // record may therefore be followed by that pattern, mixed with some sectors of an unfinished write. This file distinguishes such
-// a tail, which can be dropped, from a damaged record (TANLOG6). It uses these offsets:
+// a tail, which can be dropped, from a damaged record (TANLOG6).
+//
+// A disk writes each sector entirely or not at all, but a power failure can persist any subset of a write's sectors. A sector
+// that still holds the pattern is called missing. A torn write has a missing sector, whereas a damaged record has none.
 //
 //	▇▇▇▇▇▇▇▇▇▇▇▇▒▒▓▓▒▒▓▓▒▒▒▒▒▒▒▒▒▒▒▒     ▇ complete records   ▓ written sectors   ▒ fill pattern
 //	            end     stop        size
+//
+// The functions use these offsets: the last complete record ends at end, only the pattern follows stop, and the file ends at size.
 
 // fillPattern fills the preallocated space of a log file. It repeats, aligned to the start of the file. None of its bytes is a
 // valid chunk type, so it cannot be parsed as a record, and unlike zeros it is not something that a disk returns for lost data.
@@ -35,11 +40,10 @@ func fillByte(at int64) byte { return fillPattern[at%int64(len(fillPattern))] }
 const maxCommitRecordBytes = 256
 
 // checkPreallocatedTail examines the bytes after the last complete record, which ends at end. ok is true if they are untouched
-// preallocated space, or a torn write into such space. A power failure can persist any subset of a write's sectors, and the
-// others still hold the fill pattern. That distinguishes a torn write from a damaged record, all of whose sectors were written.
+// preallocated space, or a torn write into such space.
 //
-// Here and below, size is the length of the file. own is nil unless the file is a journal, whose records contain records of the
-// logs, and then tells the two apart.
+// own is nil for a log file. For a journal, whose records contain records of the logs, it recognizes the journal's own records,
+// so that the embedded ones are ignored.
 func checkPreallocatedTail(file io.ReaderAt, size, end int64, own Recognizer) (t tail, ok bool, err error) {
 	stop, err := endOfWrittenData(file, size, end)
 	if err != nil {
@@ -72,13 +76,16 @@ func endOfWrittenData(file io.ReaderAt, size, end int64) (int64, error) {
 	return end, nil
 }
 
-// isTornWrite reports whether the bytes from end to stop are the remains of a torn write into preallocated space. The write may
-// have extended past stop. At least one of its sectors must still hold the fill pattern, no other sector may consist mostly of
-// the pattern, and no record may begin after the write's first one.
+// isTornWrite reports whether the bytes from end to stop are the remains of a torn write into preallocated space. It first scans
+// them, and returns false if it finds one of two signs of damage:
 //
-// A write that used up the preallocated space was also meant to extend the file. The file's last sector may then have been
-// written, and the missing sector must come before it. If the write's first sector is missing, records may begin within
-// maxCommitRecordBytes of end, because they were part of the same write.
+//   - A sector holds mostly the fill pattern, but not only. That is taken for damage to a sector that was never written.
+//   - A valid record begins after the unreadable one, which therefore was not the last write (TANLOG3). There is one exception. A
+//     write may start with small records (see maxCommitRecordBytes), so if its first sector is missing, a record that begins
+//     close to end is part of the same write.
+//
+// Otherwise the write is torn if one of its sectors is missing. That sector is either before stop, where the scan has counted it,
+// or after stop, which only the lengths in the record's chunks can show.
 func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool, error) {
 	begin := end // where the first record after end would begin
 	if left := blockSize - end%blockSize; left < headerSize {
@@ -121,14 +128,15 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool,
 		at = to
 	}
 
-	// Less than a header cannot be parsed. A torn write leaves so little only if a sector boundary cuts off its beginning or its
-	// end.
+	// If fewer bytes than a chunk header were written, there is no length to follow. A torn write leaves so little only if a sector
+	// boundary cuts off its beginning or its end.
 	if written < headerSize {
 		toBoundary := diskSector - end%diskSector
 		startOnly := toBoundary < headerSize && stop <= end+toBoundary // only the bytes before the first boundary were written
 		return missing > 0 || startOnly, nil
 	}
-	if missing > 0 || stop == size { // with no sector missing and no space left, the whole record was written, and is damaged
+	// A missing sector before stop proves a torn write. Without one, and with no space after stop, the record is damaged.
+	if missing > 0 || stop == size {
 		return missing > 0, nil
 	}
 	// All sectors up to stop were written, so the write is torn only if the record goes on beyond them.
@@ -153,7 +161,8 @@ func containsRecordStart(b []byte, own Recognizer) bool {
 // the fill pattern.
 func continuesInUnwrittenSectors(file io.ReaderAt, fileSize, p, stop int64) (bool, error) {
 	unwritten := (stop + diskSector - 1) / diskSector * diskSector // where those sectors begin
-	// Follow the record's chunks. rest reaches to the end of the block, and b only to stop.
+	// Follow the record's chunks; p is the offset of the current one. rest has the bytes from p to the end of the block, and b has
+	// those of them that precede stop.
 	block := make([]byte, blockSize)
 	for p+headerSize <= stop {
 		rest := block[:min(fileSize, blockEnd(p))-p] // a record's last bytes may match the fill pattern
@@ -165,10 +174,11 @@ func continuesInUnwrittenSectors(file io.ReaderAt, fileSize, p, stop int64) (boo
 		kind := b[typeOffset]
 		size := headerSize + chunkLength(b)
 		end := p + int64(size)
+		// The cases are in order: each assumes that the chunk has passed those before it.
 		switch {
 		case end > blockEnd(p) || !validChunkType(kind): // the header is damaged
 			return false, nil
-		case end > unwritten: // the chunk is torn, unless only a damaged length makes it seem so long
+		case end > unwritten: // the chunk is torn, unless its checksum matches for another length, so that its length is damaged
 			return !lengthAltered(b) && !lengthAltered(rest), nil
 		case size > len(b) || !checksumMatches(b[:size]): // the chunk was written completely, and is damaged
 			return false, nil
