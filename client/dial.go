@@ -140,7 +140,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 		launcherAddress = s.Control
 	}
 	o.learned = t.Keys() // the credentials that the node has given this client
-	given := o           // what Conn.Options returns
+	given := o           // what Conn.Options returns: the options without this Conn's own Chronicle
 	control := newControl(launcherAddress, identity.Cluster, o)
 	o.Chronicle = control.Chronicle
 
@@ -179,7 +179,8 @@ func Connect(
 	faults func(context.Context) ([]Fault, error),
 	o Options,
 ) (*Conn, error) {
-	// The ID is 0 if the directory has none. Even the launcher then connects as an ordinary client.
+	// cluster is the cluster's ID, or 0 if the directory has none. Only the launcher presents it as its own. If it is 0, even
+	// the launcher connects as an ordinary client.
 	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64)
 	cfg := transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys(), Dial: o.Dial}
 	if o.Launcher {
@@ -238,6 +239,10 @@ func (c *Conn) SetPeers(nodes []message.Node) {
 
 // connCarrier is the Carrier of a Conn. If the cluster has a topology (a list of the only links that its nodes may use), the
 // client connects to only one node, the entry node. Its requests then take the same routes as that node's own.
+//
+// The entry node is at first home. The client moves to the next node in ring order when the entry node leaves a probe unanswered
+// (checkEntryNode), or when a request fails and that node has been silent since it was sent (entrySink). Without a topology,
+// entryMoves and probedAt are unused.
 type connCarrier struct {
 	*transport.Transport
 	home       message.NodeID

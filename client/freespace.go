@@ -11,6 +11,9 @@ import (
 	"dmalloc/message"
 )
 
+// Each Heap estimates the free space of every company (h.freeSpace), so that it can choose one for an allocation without asking.
+// This file reads and updates those estimates under h.mu. Package packing has the rules for the choice.
+
 // chooseCompany returns the company in which to allocate size bytes, or false if none seems to have the space.
 func (h *Heap) chooseCompany(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
 	h.mu.Lock()
@@ -46,8 +49,10 @@ func (h *Heap) noteAllocated(c message.CompanyID, size uint64) {
 }
 
 // noteReply updates the estimates from a company's reply to an allocation. In a packed cluster, such a reply has the company's
-// free space and the epoch of its directory. pending is the size that the caller has yet to pass to noteAllocated. The company
-// has already subtracted it, so it is added back here.
+// free space and the epoch of its directory.
+//
+// pending is the size of the new allocation if the caller will still pass it to noteAllocated. The reported free space already
+// excludes that size, so noteReply adds it back, or it would be subtracted twice.
 func (h *Heap) noteReply(ctx context.Context, c message.CompanyID, reply *message.Message, pending uint64) {
 	free := reply.Length // in this reply, Length is the free space
 	if free == 0 {       // the reply has no report

@@ -38,7 +38,8 @@ func (h *Heap) IdempotentAttempt(id message.ClientID, a Attempt) *Heap {
 	const repeatable = true
 	k := h.derive(id, repeatable)
 	k.key = &idempotency.Key{ID: id}
-	if !k.attempt.Keyed() { // otherwise h already has a key, and k serves one step of that request
+	// derive has copied h's attempt. If that has a key already, k serves one step of h's request, and keeps that attempt.
+	if !k.attempt.Keyed() {
 		user := cmp.Or(a.Caller, string(h.id[:])) // by default, the client itself
 		k.attempt = idempotency.NewAttempt(id, user, a.Timed, a.Age)
 	}
@@ -86,16 +87,17 @@ func (h *Heap) unkeyed() *Heap {
 	return h
 }
 
-// sender returns the Heap under whose client ID a logged operation is sent.
+// sender returns the Heap under whose client ID a logged operation is sent: h itself, or the unkeyed Heap.
 //
 // A repetition of a keyed request finds the stored replies by their sequence numbers, so it must number its messages exactly as
 // the first call did. But one call may have to commit or abort a transaction, its own or one that blocks it, and another may
 // not. Such operations therefore go through the unkeyed Heap. They are safe to repeat, because their transaction ID identifies
-// them.
+// them. These operations stay under the key:
+//
+//   - those that are not safe to apply twice (evicted.AtMostOnce), and changes of the directory;
+//   - FINISH, which only ever follows the request's own change. In data format 5, its stored reply has the outcome of naming an
+//     allocation.
 func (h *Heap) sender(op message.Op) *Heap {
-	// FINISH stays under the key. It only ever follows the request's own change, and in data format 5 its stored reply has the
-	// outcome of naming an allocation.
-	// So does an operation that is not safe to apply twice (AtMostOnce).
 	if h.key == nil || evicted.AtMostOnce(op) || op == message.FINISH || op.Spec().Target == message.ToDirectory {
 		return h
 	}

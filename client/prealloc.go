@@ -11,9 +11,16 @@ import (
 )
 
 // In a cluster that preallocates (one that was started with --runs), a node reserves runs of small blocks from the companies, and
-// hands out their blocks without a log entry. It reports those allocations to the companies a little later. The client inside a
-// node takes blocks through Config.Runs; any other client sends TAKE to the user's node. Before a free or a listing, the client
-// makes sure that the company has the report.
+// hands out their blocks without a log entry. It reports those allocations to the companies a little later. Until then, a company
+// does not know that such a block is allocated, so before a free or a listing the client makes sure that the company has the
+// report.
+//
+// How the client does that depends on where it runs:
+//
+//	                  inside the node (Config.Runs is set)   in another process
+//	allocate          Runs.Take                              TAKE to the user's node
+//	before a free     Runs.Handed, added to the FREE         TELL for that block, if it is recent
+//	before a listing  Runs.Tell                              TELL for all blocks
 
 // Runs allocates small blocks from the runs (ranges of preallocated blocks) of the node in this process. The companies learn of
 // those allocations later. It must be safe for concurrent use, and only Tell may block.

@@ -47,8 +47,8 @@ func (s *Session) unscoped(ctx context.Context) (context.Context, error) {
 	return ctx, scope.Refuse(ctx)
 }
 
-// catalog returns the tables as of the snapshot in ctx, or the current ones if there is none. A transaction cannot
-// check them when it commits, so it is refused.
+// catalog returns a directory with the tables as of the snapshot in ctx, or with the current ones if ctx has no snapshot. A
+// context with a transaction is refused, because its commit could not check that the list of tables is unchanged.
 func (h *Heap) catalog(ctx context.Context) (*message.Directory, error) {
 	if p := snapshotOf(ctx); p != nil {
 		return &message.Directory{Tables: p.Record.Tables}, nil
@@ -110,7 +110,9 @@ func (h *Heap) mallocScoped(ctx context.Context, size uint64, o MallocOptions) (
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	if tx.session != nil { // a reservation would expire before most sessions commit
+	// A transaction reserves its block now, and allocates it at the commit. That reservation would expire before most interactive
+	// transactions (sessions) commit, so they allocate in their own way.
+	if tx.session != nil {
 		return tx.session.Malloc(ctx, size, o)
 	}
 

@@ -21,26 +21,33 @@ import (
 )
 
 // This file commits a transaction at most once, even if several processes repeat it under the same ID. It relies on companies
-// storing their replies by client ID and sequence number. commitOnce makes attempts until one is not blocked by other
-// transactions. It derives each attempt's client ID from the transaction's ID, and txSteps derives the sequence numbers. A
-// repetition therefore sends the same numbers, gets the stored replies, and reaches the same outcome.
+// storing their replies by client ID and sequence number, and makes both numbers deterministic:
+//
+//	repetition  one call of commitOnce with the transaction's ID. It makes attempts until one is not blocked.
+//	attempt     one try at committing. Its client ID is a hash of the transaction's ID and the attempt's number (commitOnce).
+//	step        a message of an attempt that determines its outcome (stepOps). Its sequence number depends only on its operation,
+//	            and on how many such messages its company was sent before (txSteps.do).
+//
+// A repetition therefore sends the same numbers as the first call, gets the stored replies, and reaches the same outcome.
 
-// txSteps sends the logged messages of one attempt. The messages that determine the outcome (stepOps) get deterministic sequence
-// numbers, computed from the operation and from how many such messages the company was sent before. All other messages are safe
-// to repeat, and go through base, the long-lived Heap.
+// txSteps numbers and sends the logged messages of one attempt, and collects what the replies show. Messages that are not steps
+// are safe to repeat, and go through base.
 type txSteps struct {
-	base *Heap
+	base *Heap // the long-lived Heap, which has no idempotency key
 
-	mu          sync.Mutex                        // guards what follows, because companies are asked concurrently
-	sent        map[stepKey]uint64                // how many messages of each operation each company was sent
+	mu   sync.Mutex         // guards sent and the next two groups, because companies are asked concurrently
+	sent map[stepKey]uint64 // how many steps of each operation each company was sent
+
+	// noteReply sets these.
 	lastVersion map[message.CompanyID]uint64      // the version of the last key that was set in each company
-	blockers    map[message.CompanyID]message.Txn // the prepared transactions that blocked this one
-	refusal     *message.Message                  // the final refusal of the lowest company that gave one
-	refusedBy   message.CompanyID
-	spanned     bool // an address turned out to be stored in another company
+	blockers    map[message.CompanyID]message.Txn // in each company, the prepared transaction that blocked this one
+	refusal     *message.Message                  // of the final refusals, the one from the company with the lowest ID
+	refusedBy   message.CompanyID                 // that company
+	spanned     bool                              // an address belongs to a spanning allocation, and is stored in another company
 
-	logged       map[message.CompanyID]uint64 // index of the log entry that holds the company's part
-	maybeDecided bool                         // the home may have applied a CHANGE
+	// record sets these.
+	logged       map[message.CompanyID]uint64 // the log index in each company's reply to its latest step
+	maybeDecided bool                         // the home company may have applied the CHANGE that commits the transaction
 
 	// Options, which commitOnce's build function may set.
 	inOrder    bool // use base's sequence numbers, so that a company refuses a delayed message after base's later requests
@@ -106,6 +113,7 @@ func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Messa
 	defer s.mu.Unlock()
 
 	switch {
+	// The order matters: each case sees only the replies that the earlier ones have passed over. LOOK comes from noteValidation.
 	case a.Status == message.Done:
 		version := a.ChangeReply().Version
 		if version > 0 && op != message.PREPARE && op != message.LOOK {
@@ -146,16 +154,17 @@ func (s *txSteps) noteValidation(c message.CompanyID, a *message.Message) {
 // them few, commitOnce polls a blocking transaction with reads, which are not remembered. If ctx ends meanwhile, it returns a
 // blockedError.
 //
-// After long contention there are so many attempts that a repetition would time out while it replays them. So it skips the
-// attempts that this process has already seen fail (h.progress). That is safe only if the companies still have their replies.
-// They do if the first replies carry the same log indexes as before, so those indexes are part of the key for h.progress.
+// After long contention there are so many attempts that a repetition would time out while it replays them. So it replays only the
+// first few (maxReplayedAttempts), and then jumps to the furthest attempt that this process has reached, which h.progress
+// records. The jump is safe only if the companies still have the replies to the skipped attempts. They do if the first replies
+// carry the same log indexes as before, so those indexes are part of progressKey, under which h.progress records the attempt.
 func (h *Heap) commitOnce(
 	ctx context.Context,
 	id message.ClientID,
 	attempt idempotency.Attempt,
 	build func(tx *Tx) error,
 ) (*Tx, error) {
-	key := h.key
+	key := h.key           // the caller's idempotency key, which each attempt's Heap gets too
 	h = h.unkeyed()        // for the messages that may be applied any number of times
 	var progressKey string // the transaction's ID and the log indexes of its first replies; empty until there are any
 	var delay time.Duration
@@ -245,7 +254,9 @@ func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message
 		defer cancel()
 	}
 
-	var now uint64 // the sum of all companies' generations; first is that sum as the first call saw it
+	// A recovery raises a company's generation, and so the sum of all generations. now is the current sum, and first is the sum
+	// that the first call with this key has pinned.
+	var now uint64
 	first, err := idempotency.Pin(ctx, caller{h}, "generations", func() (uint64, error) {
 		d, err := h.readDirectory(ctx)
 		if err == nil {
@@ -302,8 +313,8 @@ func (tx *Tx) failedCheckIndex() int {
 		return -1
 	}
 
-	// The refusal numbers the check within the company's encoded part. Find that encoded check, and then the item that produces
-	// it.
+	// The refusal numbers the check within the company's encoded part, from 1, and not within tx.items. So take the encoding of
+	// that check, and then encode each of tx.items alone, until one contains it.
 	all, err := tx.parts()
 	if err != nil {
 		return -1

@@ -18,11 +18,17 @@ import (
 // every restart raises the copy's number, until it has overtaken the original's. So a node also stores the last boot number that
 // it has announced. If the cluster has recorded a later one, the node has run from other files since, and these are outdated
 // (DAEMON5).
+//
+// For example, a backup is made after start 3, and the original goes on to start 5. The restored backup still has Announced 3. It
+// sees that the cluster has recorded start 5, sets Outdated, and never runs again.
+//
+// The comparison is made twice: with the peers' copies of the directory before the ports open (refuseCopy), and again just before
+// the node announces its start (beforeAnnouncing).
 
 // starts is the part of join.json that distinguishes a data directory from its older copies. It is embedded in membership, so
 // its fields appear below as those of s.me, this node's membership.
 type starts struct {
-	Boot      uint64 `json:"boot,omitempty"`      // of the last start without a launcher
+	Boot      uint64 `json:"boot,omitempty"`      // the boot number of the last start without a launcher
 	Announced uint64 `json:"announced,omitempty"` // the last boot number that may have been sent to the directory
 	Outdated  bool   `json:"outdated,omitempty"`  // the cluster has recorded a start that these files did not announce
 

@@ -28,7 +28,7 @@ const (
 func (s *standalone) join(ctx context.Context) error {
 	member := s.me.ID != message.NoNode
 	timeout := joinTime
-	preferred := message.NodeID(0)
+	preferred := message.NodeID(0) // whose certificate to use; a new node has no ID yet, and any node's certificate will do
 	if member {
 		timeout = checkTime
 		preferred = s.me.ID
@@ -53,11 +53,11 @@ func (s *standalone) join(ctx context.Context) error {
 		return nil
 	}
 	defer c.Close()
-	if err := s.followGuard(short, address, own); err != nil {
+	if err := s.followGuard(short, address, own); err != nil { // require tokens if the cluster does
 		return err
 	}
 
-	// After an error, d is the directory that came with the connection, which is enough for a member.
+	// After an error, d is the directory that came with the connection. That is enough for a member, but not for a new node.
 	d, err := c.Directory(short)
 	if !member {
 		if err != nil {

@@ -28,11 +28,11 @@ type membership struct {
 	Key             uint64         `json:"key"` // the nonce of this data directory, and the idempotency key of its admission
 	ID              message.NodeID `json:"id"`  // message.NoNode until the node has a cluster
 	founding.Record                // how the cluster was founded: Settings, Hosts and Founders
-	Memory          uint64         `json:"memory,omitempty"` // of a node that joined; 0 means the cluster's setting
-	Known           []string       `json:"known,omitempty"`  // the addresses of Nodes, for older binaries
+	Memory          uint64         `json:"memory,omitempty"` // the --memory of a node that joined; 0 means the cluster's setting
+	Known           []string       `json:"known,omitempty"`  // the other nodes' addresses, from Nodes; older binaries read only this
 
 	Incarnation uint64         `json:"incarnation,omitempty"`
-	Nodes       []message.Node `json:"nodes,omitempty"`   // the table of package discovery
+	Nodes       []message.Node `json:"nodes,omitempty"`   // the nodes and their addresses, from package discovery
 	Started     bool           `json:"started,omitempty"` // the node's other files exist (DAEMON2)
 	Guarded     bool           `json:"guarded,omitempty"` // the cluster that it joined has tokens (DAEMON4)
 	Removed     bool           `json:"removed,omitempty"` // it has left the cluster

@@ -12,6 +12,12 @@ import (
 	"dmalloc/message"
 )
 
+// A request normally follows redirects to its company's leader. To study Raft, a user can instead confine it to one node, and see
+// how that node answers. A context carries the confinement in two forms, which may be combined:
+//
+//	WithFixedNode  names one node for all requests, except for lookups (UsesFixedNode)
+//	Steer          supplies a function that chooses the node for each change, and overrides the fixed node
+
 type fixedNodeKey struct{}
 
 // WithFixedNode returns a context whose requests go to one node, without redirects or failover.
@@ -72,7 +78,8 @@ func UsesFixedNode(m *message.Message) bool {
 const fixedNodeRetryDelay = 20 * time.Millisecond
 
 // AskFixedNode is [Caller.Do] through one node. If the node cannot serve the request because of its role in Raft, the error
-// explains that. sentBefore is whether an earlier attempt may have been applied, and sent is whether this one may have been.
+// explains that. sentBefore says that an earlier call with the same request may have been applied, and only affects the text of
+// errors. The result sent says that this call may have been applied.
 func AskFixedNode(
 	ctx context.Context,
 	c Caller,
@@ -90,6 +97,7 @@ func AskFixedNode(
 
 	for {
 		a, err := c.Call(ctx, n, new(*m), 24*time.Hour) // in effect, only ctx limits the wait
+		// The order matters: isTemporary takes some replies with the status Retry, and the later cases handle the rest.
 		switch {
 		case errors.Is(err, context.Canceled):
 			return nil, true, err

@@ -228,10 +228,12 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	c.index = index
 	c.pages.SetIndex(index)
 	c.clock += min(b.Elapsed, maxElapsed)
-	c.clients.format7 = c.clients.format7 || b.Format >= message.AttemptFormat // evictions are recorded from now on
-	c.clients.byClient = b.Format >= message.ClientTombstonesFormat            // also those of older senders, by client ID
+	// When a stored reply is evicted, newer formats record that, so that a late retry is refused instead of applied again. Format
+	// 7 does so for requests that state their Attempt, and format 8 can do so for the others too, by client ID.
+	c.clients.format7 = c.clients.format7 || b.Format >= message.AttemptFormat
+	c.clients.byClient = b.Format >= message.ClientTombstonesFormat
 	c.clients.expire(c.clock)
-	c.ended.expire(c.clock)
+	c.ended.expire(c.clock) // the transactions that have ended
 
 	a.reset(len(b.Messages))
 	a.Index = index
@@ -323,8 +325,9 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		// The client has chosen another company for an allocation. Storing this refusal sends its retries there too.
 		*r = Result{Code: message.Elsewhere, Text: referred, Address: m.Blocks[0].Address}
 	} else {
-		// In the log, m.Epoch is Directory.VersionFloor: an upper bound on the versions of dropped tables. New versions must exceed
-		// it, so that a table that is created again does not repeat them. They are at least the entry's index anyway.
+		// All checks have passed. First raise the counter of key versions, so that a table that is dropped and created again does
+		// not repeat its versions. In the log, m.Epoch is Directory.VersionFloor, an upper bound on the versions of dropped
+		// tables. A floor below the entry's index needs no action, because a new version is at least that index.
 		if e.format >= message.VersionFloorFormat && m.Epoch >= e.index {
 			c.tables.newest = max(c.tables.newest, m.Epoch)
 		}

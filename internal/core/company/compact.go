@@ -11,14 +11,18 @@ import (
 	"dmalloc/message"
 )
 
-// Compaction returns the gaps between values to the company. A value of a page or more has its pages to itself, so it never moves:
-// the free pages around it are cut out of its arena. Smaller values move into new arenas that they fill. docs/design/memory.md has
-// the design.
-// c.tables.space tracks the gaps, which are the free ranges inside the arenas. Its Len counts them, Free is their total size, and
-// Whole is the part of that in entirely free pages. StoredSize is the memory of a key and its value together.
+// The values of keys are stored in arenas (table.go). Removing values leaves gaps, which are the free ranges inside the arenas.
+// They still count against the company's capacity, and compaction gives them back. docs/design/memory.md has the design.
 //
+// The leader plans a pass over the company (Compaction), and logs it as a series of short steps, each a COMPACT request that all
+// owners apply (compact). A pass has two phases:
 //
-// The leader plans a pass over the company (Compaction), and logs it as a series of short steps, each a COMPACT request.
+//  1. Trim: a COMPACT without keys cuts entirely free pages out of the arenas. No value moves.
+//  2. Pack: a COMPACT with keys moves their values into a new arena that they fill, and trims the pages that they vacate. Only
+//     values smaller than a page move, because a larger one has its pages to itself.
+//
+// c.tables.space tracks the gaps. Its Len counts them, Free is their total size, and Whole is the part of that in entirely free
+// pages. StoredSize is the memory of a key and its value together.
 //
 //	COMPACT1  A step changes only the addresses of values. It ignores locks, because a prepared transaction looks a key up again when
 //	    it commits, and the space that it has reserved is not free.
@@ -40,7 +44,8 @@ const (
 	scanKeys  = 2048      // how many keys are scanned while the company cannot apply entries
 )
 
-// gapLimit is the free space in the arenas at which a pass is due. A configured threshold, if there is one, replaces the formula.
+// gapLimit is the total size of the gaps at which a pass is due. InTables is the memory of all keys and values. A configured
+// threshold, if there is one, replaces the formula.
 func (c *Company) gapLimit() uint64 {
 	return cmp.Or(uint64(c.thresholds.CompactionBytes), max(arenaSize, c.InTables()/gapShare))
 }
@@ -100,8 +105,9 @@ func sharesPages(k keytree.Entry) bool { return k.Size() > 0 && k.Extent().Size 
 
 // listedValue is a row of the leader's plan, which may have millions.
 type listedValue struct {
-	key            string
-	at, storedSize uint32
+	key        string
+	at         uint32 // the value's address, in the short form of Company.at
+	storedSize uint32
 }
 
 // listSmallValues returns the values that share pages, in address order. No index leads from an address to its key, so it scans.
@@ -153,9 +159,10 @@ func (c *Company) valuesToMove(m *message.Message) []movedValue {
 	slices.SortFunc(all, func(a, b movedValue) int { return cmp.Compare(a.At, b.At) })
 	all = slices.CompactFunc(all, func(a, b movedValue) bool { return a.At == b.At }) // a key that is named twice moves once
 
-	// Find the whole pages that moving the values would vacate. Each value is widened by the gaps next to it.
+	// Find the whole pages that moving the values would vacate. Widen each value by the gaps next to it, but not beyond its own
+	// pages. Widened values that touch form a run, all of which would be free afterwards.
 	var size, stored, vacated uint64 // the footprints of the values, their StoredSize, and the bytes of the vacated pages
-	var run block.Extent             // adjacent values and gaps, within the pages of these values
+	var run block.Extent             // the current run; Pages returns the whole pages in it
 	for _, v := range all {
 		from, to := v.At, v.Extent().End()
 		if gap, ok := c.tables.space.Contains(from - 1); ok {

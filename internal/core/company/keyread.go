@@ -68,6 +68,7 @@ func (c *Company) scan(m *message.Message) *message.Message {
 		return m.Answer(message.Missing, "the table or namespace has been dropped; run `kv tables` to list the others")
 	}
 
+	// There are three outcomes: a listing, the refusal of a count, or a count.
 	var stop []byte // where the reply ends, if that is before the end of the range
 	if message.ScanMode(m.Value) != message.ScanTotal {
 		// Walk the range, for as many keys as the request and the size of a reply allow.

@@ -10,6 +10,16 @@ import (
 )
 
 // This file implements the basic operations on memory: MALLOC, FREE, WRITE, CAS and ADD.
+//
+// Each finds the record (record.go) that contains its address, and what it may do depends on that record:
+//
+//	state Allocated  a user's allocation. With isHome it spans companies, and only its first block is stored here.
+//	state Freeing    a spanning allocation that was freed, and whose parts other companies have yet to free
+//	state Reserved   space for a transaction that has not committed here yet
+//	state Part       a block of another company's allocation. Only a request with the flag PartOf may access it.
+//	state Tabled     an arena, which holds the values of keys
+//
+// A record that is not live belongs to no user yet, or no longer: it is a preallocated block of a run, or waits for its name.
 
 // outOfMemory returns the refusal that sends a client to another company. Value is the largest size available here. Users see the
 // text only if they ask a company directly; otherwise the client reports where space is left.
@@ -36,8 +46,8 @@ func (c *Company) isReferral(e *entry, m *message.Message) bool {
 // malloc applies MALLOC. If m.Data has a name for the allocation, the reply is Retry until the directory has granted the name
 // (tag.go).
 func (c *Company) malloc(e *entry, m *message.Message) Result {
-	// An earlier attempt of a named allocation may be waiting for its name. hasName is false in entries of older formats, so it
-	// is not used for this search: a new leader may log the retry before it learns of an upgrade.
+	// An earlier attempt of a named allocation may be waiting for its name. This test uses m.Data and not hasName, which is false
+	// in entries of older formats: a new leader may log the retry in such an entry before it learns of an upgrade.
 	if len(m.Data) > 0 {
 		if p, ok := c.tags.PendingFor(m); ok {
 			return c.awaitName(p.At)
@@ -139,7 +149,8 @@ func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 	// A prepared transaction that allocates a reserved block may have committed at its home already. The address would then be in
 	// an allocation, so the client is told to wait for that transaction instead.
 	if r, ok := c.recordContaining(a); ok && r.state == message.Reserved {
-		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, false); refused != nil {
+		const change = false // only a transaction that changes the byte counts
+		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, change); refused != nil {
 			return *refused
 		}
 	}
@@ -170,6 +181,7 @@ func (c *Company) locate(m *message.Message, n uint64) (uint64, message.Acks, *R
 	start := c.addr(r.at)
 	into := uint64(m.Address - start)   // the offset in the record
 	part := m.Flags&message.PartOf != 0 // the request is for a part of an allocation whose home is another company
+	// The order matters: the fourth case catches every remaining record that the request may not access.
 	switch {
 	case part && (!r.linked() || r.isAllocation() || c.linkAt(r.at).txn != m.Txn): // the record is not that transaction's part
 		return fail(refuse(message.NotAllocated, "%s is not behind a part of transaction %s; ask the home again where the bytes are",

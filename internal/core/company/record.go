@@ -6,6 +6,9 @@ import (
 	"dmalloc/message"
 )
 
+// A company indexes its extents in three ordered trees. c.records has a record for each extent that is not free, by position.
+// An extent that takes part in a transaction also has a txnLink, which c.links has by position and c.linksByTxn by transaction.
+
 // record is an extent that is not free. There may be millions, so it has only 16 bytes; transaction fields are in its txnLink.
 type record struct {
 	at     uint32 // start, in units of Alignment from the window's base
@@ -16,10 +19,10 @@ type record struct {
 	size   uint64 // the requested size; for a home, that of the whole allocation
 }
 
-// txnLink links an extent to its transaction. It is immutable, because snapshots share it.
+// txnLink links an extent to the transaction that reserved or allocated it. It is immutable, because snapshots share it.
 type txnLink struct {
 	txn     message.Txn
-	at      uint32
+	at      uint32            // the extent's position, as in its record
 	company message.CompanyID // the home company
 	start   message.Addr      // first address of the allocation; 0 while the extent is only reserved
 	blocks  []message.Block   // at the home: all blocks, its own first
@@ -39,8 +42,8 @@ func (r record) isAllocation() bool {
 	return (r.state == message.Allocated || r.state == message.Freeing) && r.live()
 }
 
-// live reports whether the extent may have an owner. An ordinary extent has one, and so may an open block of a run, which its
-// node is allowed to hand out. The other blocks of runs have none, nor has a block that waits for its name.
+// live reports whether the extent may belong to a user. That is so for an ordinary extent, and for an open block of a run, which
+// its node is allowed to hand out. It is not so for the other blocks of runs, or for a block that waits for its name.
 func (r record) live() bool { return r.mark == noMark || r.mark == open }
 
 // addr converts a record's position into an address.
@@ -129,7 +132,8 @@ func (c *Company) insertRecord(r record, t *txnLink) {
 	}
 	c.records.ReplaceOrInsert(r)
 
-	// Update the totals. Only a home has unbacked addresses: those whose bytes other companies store.
+	// Update the totals. used counts the bytes that are stored here, and charged their footprints, which the capacity limits.
+	// unbacked counts the addresses whose bytes other companies store, which only a home has.
 	n := c.backed(r)
 	c.used += n
 	c.charged += block.Footprint(n)

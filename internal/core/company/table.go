@@ -15,6 +15,17 @@ import (
 // A company keeps the keys of all tables in one index, in byte order. A key begins with its table's ID, which is opaque here. Values
 // are stored in arenas: extents of whole pages, which a write opens in multiples of arenaSize. (They are unrelated to Config.Arena.)
 //
+// A transaction changes keys in three steps, which are all in this file:
+//
+//  1. validateKeyItem checks each item against the locks and the keys' versions.
+//  2. placeNow or placeValues reserves a place, which is an address in an arena, for each value. The result, places, has one
+//     address for each item that needsPlace, in the items' order. The address inPlace means that the value overwrites the old
+//     one.
+//  3. setKey writes the value there, updates the index, and frees the old value.
+//
+// A prepared transaction waits between steps 2 and 3, and meanwhile holds a keyLock for each item (lockKey). The end of the file
+// writes and loads the keys of a snapshot, and verifies these invariants:
+//
 //	TABLE1  Every value is in an arena that holds only values, so it shares no page with a lease or a user's allocation.
 //	TABLE2  Free bytes in an arena are zero, and an arena that is entirely free is released.
 //	TABLE3  No two values share a version, and a key's version grows even across a restore or recovery (tables.newest, Renew).
@@ -27,7 +38,7 @@ type keyLock struct {
 	from, before string // before is empty for a single key
 	changes      bool   // the transaction changes the keys, and does not only check them
 	owner        *preparedTxn
-	readsNothing bool   // the range only excludes writers, for a listing
+	readsNothing bool   // a listing's range lock: it keeps writers out, but relies on no key, so keys may still expire
 	newest       uint64 // for a range that moves to another company: an upper bound on the versions issued when it was locked
 }
 
@@ -169,9 +180,11 @@ func (c *Company) freeValue(x block.Extent) {
 // needsPlace reports whether an item stores bytes in an arena.
 func needsPlace(x *message.Item) bool { return x.Kind == message.SetKey && len(x.Data) > 0 }
 
-// placeValues finds space for all values that items set. Otherwise it takes none, and returns the item that failed. fits reports
-// whether a new arena of a given size may be opened. overwrite, which may be nil, selects the values that take the place of the
-// present ones. places is valid only until the next call, which reuses its memory.
+// placeValues reserves a place for each value that items set. If one does not fit, it frees the others again, and returns that
+// item as failed. places is valid only until the next call, which reuses its memory.
+//
+// fits reports whether a new arena of a given size may be opened. overwrite, which may be nil, selects the items whose values
+// overwrite the present ones, and so get the place inPlace.
 func (c *Company) placeValues(
 	items []message.Item,
 	fits func(size uint64) bool,
@@ -203,7 +216,7 @@ func (c *Company) placeValues(
 // place (keyspace.go), which also checks the capacity. exempt, which may be nil, reports whether a full company must accept the
 // change.
 func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (places []message.Addr, refused *Result) {
-	var only *message.Item
+	var only *message.Item // the one item that changes something, which must set a value
 	for i := range items {
 		if x := &items[i]; x.Changes() {
 			if only != nil || !needsPlace(x) {
@@ -236,8 +249,8 @@ func (c *Company) unplace(items []message.Item, places []message.Addr) {
 	}
 }
 
-// validateKeyItem validates x, which is item i of a transaction and refers to keys. It checks the locks, and the version or digest that the
-// item expects.
+// validateKeyItem validates x, which is item i of a transaction and refers to keys. It checks the locks, and the version or
+// digest that the item expects. It returns nil if x may be applied.
 func (c *Company) validateKeyItem(m *message.Message, i int, x *message.Item) *Result {
 	if refused := c.checkKeyLocks(m, x); refused != nil {
 		return refused
@@ -326,8 +339,8 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company, and keeps its version
 		c.tables.newest = max(c.tables.newest, x.Version)
 
-		// If the key is a document of a namespace, its version must not be mistaken for one that a leader here has lost
-		// (live.go).
+		// A leader that serves documents from memory can lose versions in a crash, and c.live records their ranges for watchers
+		// (live.go). Another company issued the version of an arriving document, so it must not fall into such a range.
 		r := c.placementOf(x.Key)
 		inNamespace := r != nil && r.Namespace != ""
 		if c.clients.format7 && inNamespace && slots.Placed(x.Key) {
@@ -335,7 +348,7 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 		}
 		c.setKeyAs(e, x, at, x.Version)
 		return
-	case x.Kind == message.SetKey:
+	case x.Kind == message.SetKey: // an ordinary put, which gets the next version; a DropKey needs none
 		c.tables.newest = max(c.tables.newest+1, e.index)
 	}
 	c.setKeyAs(e, x, at, c.tables.newest)
@@ -350,7 +363,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 		old, found = c.tables.keys.Delete(x.Key)
 		c.tables.dropped.Note(x.Key, e.index) // tells later reads when keys were last removed
 	} else {
-		c.tables.keyBytes += keyCost(x.Key)
+		c.tables.keyBytes += keyCost(x.Key) // subtracted again below if the key already existed
 		if len(x.Data) > 0 {
 			if at == inPlace { // the value overwrites the present one
 				old, _ = c.tables.keys.Find(x.Key)
@@ -466,7 +479,8 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 	if !x.IsRange() {
 		before = from + "\x00" // the range that contains only this key
 	}
-	// A move gets its lock while earlier transactions still hold keys, and then waits for them. Otherwise a busy key could starve it.
+	// Check the locks on single keys, and then those on ranges. The PREPARE of a move skips the former: it gets its lock while
+	// earlier transactions still hold keys, and then waits for them. Otherwise a busy key could starve it.
 	if !isMove(*x) || m.Op != message.PREPARE {
 		ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, check)
 	}
@@ -496,9 +510,10 @@ func (c *Company) Renew(after uint64) {
 // company was restored from another cluster's snapshot without Restore.MinGeneration.
 func (c *Company) VersionGeneration() uint64 { return message.GenerationOf(c.tables.newest) }
 
+// writeKeys writes the newest version, the number of keys, and a row for each key. The values are written with the pages.
 func (s *Snapshot) writeKeys(w *writer) {
 	w.num(s.newest, uint64(s.keys.Len()))
-	if w.keys != nil {
+	if w.keys != nil { // a snapshot of the heap stores the rows in a separate tree of chunks (heapsnapshot.go)
 		w.keys()
 		return
 	}
@@ -506,7 +521,7 @@ func (s *Snapshot) writeKeys(w *writer) {
 	for key, k := range s.keys.All {
 		w.scratch = keytree.AppendRow(w.scratch[:0], key, k)
 		w.bytes(w.scratch)
-		w.mark()
+		w.mark() // a snapshot of the heap may end a chunk here
 		if w.err != nil {
 			return
 		}

@@ -61,13 +61,19 @@ const (
 )
 
 // Keys decodes terminal input. Call Feed, then Next until it returns false, and Flush if no input arrives within Timeout.
+//
+// It is in one of three modes:
+//
+//	normal             Next returns keys and text. The opening code of a paste leads to the next mode.
+//	pasting            Input collects in paste, which the closing code returns as one Event. Ctrl-C leads to the next mode.
+//	pasting, dropping  Input is discarded, until the closing code or a Flush.
 type Keys struct {
 	buf      []byte // the input that has not been decoded
 	burst    bool   // the last Feed had several bytes, which is faster than typing
 	pasting  bool   // a bracketed paste has begun, and not ended
 	dropping bool   // the paste was interrupted, and its rest is discarded
 	paste    []byte // the text of the paste so far
-	flushed  bool   // no more input will complete buf
+	flushed  bool   // Flush was called since the last Feed, so an incomplete sequence in buf is taken as it is
 }
 
 // Feed appends input.

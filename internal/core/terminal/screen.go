@@ -17,7 +17,9 @@ type Line struct {
 	Below  string // on a row of its own
 }
 
-// Screen renders a Line in place of its previous rendering.
+// Screen renders a Line in place of its previous rendering. Each rendering erases the last one, breaks the text into rows
+// (arrange), prints the rows around the cursor, and moves back to the cursor. Screen remembers only the cursor's row, from which
+// the next rendering finds the top of this one.
 type Screen struct {
 	Width, Height int // 0: unknown
 	row           int // the cursor's row, relative to the first rendered row
@@ -116,8 +118,8 @@ func (s *Screen) maxRows(l Line) int {
 
 // layout is a line broken into rows.
 type layout struct {
-	from      []int // the first rune of each row
-	cursorRow int
+	from      []int // for each row, the index in Line.Text of its first rune
+	cursorRow int   // an index into from
 	cursorCol int
 	end       int // columns used in the last row
 }
@@ -134,7 +136,7 @@ func (s *Screen) arrange(l Line, cursor bool) layout {
 			col = 0
 			end, w = measure(l.Text, i, col, width)
 		}
-		if i <= l.Pos {
+		if i <= l.Pos { // the last character for which this holds is the one under the cursor
 			out.cursorRow = len(out.from) - 1
 			out.cursorCol = min(col, width-1)
 		}

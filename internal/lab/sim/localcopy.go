@@ -38,8 +38,7 @@ func newLocalCopy(w *world, rebased bool) localCopy {
 	return &offlineCopy{w, offline.New(documentID)}
 }
 
-// newID returns a unique ID with the given prefix. By convention, "g" is for edits, "e" for entries and "s" for their
-// signatures.
+// newID returns a unique ID with the given prefix. By convention, "g" is for edits, "e" for entries and "s" for their sigs.
 func (w *world) newID(kind string) string {
 	w.doc.ids++
 	return kind + strconv.Itoa(w.doc.ids)
@@ -113,9 +112,9 @@ type rebasedCopy struct {
 	w        *world
 	d        *document.Document
 	seen     uint64         // the latest revision received
-	sent     *document.Edit // the edit in flight, or nil
-	included bool           // a received revision includes the sent edit
-	ackedRev uint64         // the version that includes the sent edit, once it is acknowledged
+	sent     *document.Edit // the edit in flight, or nil; cleared once included and ackedRev are both set
+	included bool           // set by heard: a received revision includes the sent edit
+	ackedRev uint64         // set by answered: the revision in which the cluster applied the sent edit; 0 until then
 }
 
 func (p rebasedCopy) shown() *document.Document { return p.d }

@@ -22,31 +22,35 @@ type owner struct {
 	g       *group
 	n       *node
 	replica uint64 // its ID in the Raft group
-	voting  bool
-	lost    bool // its data is gone permanently
-	removed bool // removed from its company, which it may not know
+	voting  bool   // it is a voter, not a learner
+	lost    bool   // its data is gone permanently
+	removed bool   // removed from its company, which it may not know
 
 	// On disk.
 	snapshot      io.WriterTo // nil before the first
 	snapshotIndex uint64
 	compactedTo   uint64 // its log starts after this entry; a follower that needs earlier ones gets a snapshot
 
-	// In memory.
-	boot        int              // incremented whenever its memory is discarded, which cancels its timers
-	heap        *company.Company // nil while the node is down, and in the directory's group
-	dir         *directory.State // takes the place of heap in the directory's group
-	applied     uint64
-	known       uint64 // the commit index, as far as this owner knows
-	term        uint64 // the latest term that it knows of
-	leader      *owner
-	leading     bool        // it believes that it is the leader
-	queue       []request   // requests for the next batch
-	inFlight    []*proposal // proposed batches that it has not applied yet
-	busy        bool        // a batch is being collected
-	origin      uint64      // identifies this boot's batches uniquely
-	number      uint64      // the number of its last batch
-	last        int64       // when the last batch was made
-	readers     []pendingRead
+	// In memory: the state machine, and what the owner knows of Raft.
+	boot    int              // incremented whenever its memory is discarded, which cancels its timers
+	heap    *company.Company // nil while the node is down, and in the directory's group
+	dir     *directory.State // takes the place of heap in the directory's group
+	applied uint64           // the last entry that it has applied; catchUp raises it to known
+	known   uint64           // the commit index, as far as this owner knows
+	term    uint64           // the latest term that it knows of
+	leader  *owner           // the leader of that term
+	leading bool             // it believes that it is the leader
+
+	// In memory: requests. A change passes from queue to inFlight, and apply answers it.
+	queue    []request     // requests for the next batch
+	inFlight []*proposal   // proposed batches that it has not applied yet
+	busy     bool          // propose has scheduled the next batch
+	origin   uint64        // unique for each start; with number, it lets the owner recognize its own batches in the log
+	number   uint64        // the number of its last batch
+	last     int64         // when it made its last batch, or became the leader; the next batch records the time since
+	readers  []pendingRead // reads that wait for applied to reach their index
+
+	// In memory: the state of features that other files model.
 	pendingTxns map[company.PendingKey]*pendingTxn // the unfinished transactions that it has seen as the leader
 	watch       *leases.Timers                     // tracks when the company's leases end
 	alarmAt     int64                              // when the lease timer fires next
@@ -166,7 +170,7 @@ func (o *owner) later(delay int64, do func()) {
 	})
 }
 
-// learnCommit delivers the commit index to the owner after a delay.
+// learnCommit tells the owner, after a delay, that the first length entries are committed.
 func (o *owner) learnCommit(length uint64) {
 	w := o.g.w
 	if o.n.cutOff {
@@ -318,6 +322,7 @@ func (o *owner) propose() {
 		o.inFlight = append(o.inFlight, &proposal{b, o.queue})
 		o.queue = nil
 		boot := o.boot
+		// arrive appends the batch to the log, or drops it. Its last argument counts the waits for a quorum so far.
 		o.g.w.after(1+o.g.w.rng.Int64N(4), func() { o.g.arrive(o, boot, b, 0) })
 		o.later(entryTimeout, func() { replyUnknown(o.takeProposal(b)) })
 	})

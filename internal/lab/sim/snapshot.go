@@ -18,14 +18,16 @@ import (
 //
 //	freeze all ─▶ all are frozen ─▶ cut all, twice ─▶ each owner builds its chunk tree ─▶ SIM14
 type snapshotWorkload struct {
-	w        *world
-	counter  *session       // increments the words
-	taker    *session       // takes the snapshots
-	words    []message.Addr // one per company
-	busy     int            // operations in progress by counter and taker
-	chunks   *image.MemStore
-	trees    map[cut]image.Name // the chunk tree that the first owner built
-	memories map[cut]image.Name // the subtree of the company's memory, regardless of which entry cut it
+	w       *world
+	counter *session        // increments the words
+	taker   *session        // takes the snapshots
+	words   []message.Addr  // one per company
+	busy    int             // operations in progress by counter and taker
+	chunks  *image.MemStore // the chunks of all owners and snapshots
+
+	// Both maps hold the hash that the first owner computed, with which buildTrees compares all later ones.
+	trees    map[cut]image.Name // the whole chunk tree of a cut
+	memories map[cut]image.Name // its subtree for the memory; the keys have index 0, so both cuts of a freeze share one
 	attempts uint64             // snapshots started; it also serves as the latest one's token
 }
 
@@ -122,7 +124,7 @@ func (s *snapshotWorkload) take() {
 	}
 
 	if s.w.cfg.planted == cutEarly { // the planted bug cuts each company as soon as it is frozen, without waiting for the others
-		captured := gather(len(s.words), done)
+		captured := gather(len(s.words), done) // calls done once every company has reported
 		for _, at := range s.words {
 			s.step(at, token, message.SnapHold, func(ok bool) {
 				s.step(at, token, message.SnapCapture, func(also bool) { captured(ok && also) })
@@ -193,7 +195,7 @@ func (o *owner) buildTrees(all []company.Moment) {
 		if im.Memory != nil {
 			memory = *im.Memory
 		}
-		if o.g.w.cfg.planted == indexInSnapshot {
+		if o.g.w.cfg.planted == indexInSnapshot { // the planted bug makes the hash depend on the entry
 			binary.LittleEndian.PutUint64(memory[:], o.applied)
 		}
 

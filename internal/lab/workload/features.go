@@ -27,7 +27,8 @@ type feature struct {
 	slowdown int
 }
 
-// featureState is what the requests of a workload remember. Set.mu guards it.
+// featureState is what the requests of a workload remember. Each field serves only the workloads that need it. Set.mu guards the
+// fields that are not atomic or a channel.
 type featureState struct {
 	lastToken    uint64         // the largest token that a lock was granted with
 	recreated    time.Time      // when its table was last dropped
@@ -394,7 +395,8 @@ const (
 	bulkCell  // keys that imports and removals change in steps (bulk.go)
 )
 
-// cell is one object of a workload, with its history.
+// cell is one object of a workload, with its history. The workload's setUp fills in the first group of fields. A cell in memory
+// holds its number in a word of 8 bytes, which may be followed by filler bytes, called letters.
 type cell struct {
 	kind      kind
 	name      string         // of the key, document, allocation or lock; for other kinds it only appears in findings
@@ -413,8 +415,8 @@ type cell struct {
 	open   int          // requests in progress
 	seen   observation  // the latest observation, which conditional requests use as their condition
 	bulk   bulkState    // only for a bulkCell
-	tag    message.Tag  // the version of an acknowledged write of a register; later reads must not find a lower one
-	tagged int64        // when that write began
+	tag    message.Tag  // only for a registerCell: the version of an acknowledged write; later reads must not find a lower one
+	tagged int64        // the stamp at which that write began
 	edits  []string     // the IDs of the acknowledged inserts into a permanent document
 }
 

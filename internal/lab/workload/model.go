@@ -28,6 +28,14 @@ const (
 // small region of memory and a few keys of a table, and nobody else uses them. Each step sends a request through ask, which
 // compares the answer with the prediction, and applies the same change to the copy. A model ends early (over) when it can no
 // longer predict the answers.
+//
+// A model runs in one of three ways:
+//
+//   - Normally, each answer is checked at once, and a wrong one is a finding.
+//   - Inside atomically (tx is set), reads may be inconsistent as long as the transaction does not commit. So a wrong answer is
+//     kept in txWrong, and reported only after a commit.
+//   - In a leased model, a write may be only in a lease holder's cache (unsynced), where a fault can lose it. If such a fault is
+//     announced, the model ends without a finding.
 type model struct {
 	*scenario
 	modelState
@@ -170,6 +178,7 @@ func (m *model) ask(
 	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil {
 		q.refusals[message.Conflict] = noEffect
 	}
+	// Ask for a receipt for half of the changes that can have one.
 	hasReceipt := do == history.Write && m.tx == nil && !q.noKey && name != "write in a batch"
 	if hasReceipt && m.rng.IntN(2) == 0 {
 		q.askForReceipt()
@@ -251,7 +260,8 @@ func (m *model) transaction() {
 		want = cmp.Or(want, k.check(version)) // Done is 0, so the first conflict prevails
 	}
 
-	// Choose the changes. Each is applied to the copy for now, because it decides which changes are valid after it.
+	// Choose the changes. Each is applied to the copy for now, because it decides which changes are valid after it. The copy is
+	// then reset, and transact applies them again if the transaction is to commit.
 	for range 1 + m.rng.IntN(6) {
 		x := m.keyChange(oneOf(m.rng, key, m.anyKey()))
 		if m.leased || m.rng.IntN(4) == 0 || m.misses(x) { // misses: x needs a key that does not exist

@@ -9,13 +9,24 @@ import (
 	"dmalloc/message"
 )
 
+// This file turns a finished request into operations in the histories of its cells. What it adds depends on the outcome:
+//
+//	answered                             the operation with its result (completed)
+//	a read that failed                   nothing
+//	a change that failed                 an optional operation, which may take effect at any later time, or never
+//	a change that all errors denied      nothing, so the checker reports a violation if it took effect after all
+//	a change that a fault may have lost  an optional operation, although it was answered
+//
+// A change that may take effect more than once also gets optional copies (recordOtherEffects).
+
 // record adds a request to the histories of its cells. op is the request's operation with the stamps of its call and return, and
 // x is the result of its attempts.
 func (r *run) record(q *request, op history.Op, x delivery) {
 	failed := x.err != nil
 
-	// denyAll means that the error of every attempt has claimed that nothing was changed. An unrecorded request is a step that its
-	// script checks itself. A request with once is never retried, and one with noCell neither reads nor changes its cell.
+	// Keep the statistics and flags first. denyAll means that the error of every attempt has claimed that nothing was changed. An
+	// unrecorded request is a step that its script checks itself. A request with once is never retried, and one with noCell
+	// neither reads nor changes its cell.
 	if q.changes() && x.attempts.denyAll(q) {
 		r.countDenied()
 	}
@@ -91,7 +102,9 @@ func (r *run) countDenied() {
 // executes a retry as a new request.
 func (r *run) recordOtherEffects(c *cell, op history.Op, n int) {
 	c.ops = append(c.ops, slices.Repeat([]history.Op{optional(op)}, n)...)
-	if op.Raced { // the lock was refused, but an earlier attempt may still win it later, and then releases it
+	// Raced marks a request for a lock that was refused after several attempts. An earlier attempt may still arrive and win the
+	// lock, which is then released.
+	if op.Raced {
 		late := optional(op)
 		// With Raced, the checker lets this copy take effect only after the refusal. That holds only if nothing was lost (n is 0).
 		late.Raced = n == 0

@@ -16,8 +16,8 @@ import (
 
 // Saved identifies a snapshot in the histories.
 type Saved struct {
-	window
-	number   uint64
+	window                    // call and end are its stamps, and ops has the operation that was announced for each cell
+	number   uint64           // counts from 1, so that 0 means no snapshot
 	versions map[*cell]uint64 // the newest versions that were known when it began
 }
 

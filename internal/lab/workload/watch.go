@@ -21,6 +21,10 @@ import (
 	"dmalloc/message"
 )
 
+// A workload's watchers follow its keys or documents, one through the Go client and one over HTTP. Each builds a copy from the
+// events alone. Two checks use that copy (WORKLOAD5): receive checks each event against the previous one, and at the end
+// awaitWatchers compares the copy with the cluster, and checks that no acknowledged edit was missed.
+
 const (
 	// longestSilence is how long an event stream may send nothing, not even the comment that is due every 10 s.
 	longestSilence = 12 * time.Second
@@ -40,15 +44,15 @@ type watcher struct {
 	behind   map[string]bool   // by document: it may have missed more edits than a document remembers
 }
 
-// event is what both kinds of watches report through both kinds of clients.
+// event is an event of a watch of keys or of documents, in a form that is the same for the Go client and HTTP.
 type event struct {
 	kind     string
 	name     string // of the key or document
 	content  string // a key's value, or a document's hash
 	position string // at which a watch of keys can resume
 	version  uint64
-	stale    bool // it may be stale, because it comes from a replica that is catching up after a reconnection
-	edits    []string
+	stale    bool     // it may be stale, because it comes from a replica that is catching up after a reconnection
+	edits    []string // for a document: the IDs of the edits that the event reports
 }
 
 // watch runs a watcher until the workload ends. follow connects and passes events to receive, and returns when the connection has
@@ -81,6 +85,7 @@ func (r *run) receive(w *watcher, e event) {
 	r.counts.Events++
 	wrong := w.apply(e)
 	isPermanent := func(c *cell) bool { return c.permanent && c.name == path.Base(e.name) } // a document's name has its namespace
+	// After a removal, w.last has the version that was removed.
 	removesExisting := e.gone() && w.last[e.name].version != 0
 	if removesExisting && intact && slices.ContainsFunc(r.cells, isPermanent) {
 		wrong = "although nothing removes it"

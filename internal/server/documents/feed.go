@@ -40,8 +40,15 @@ type feedTable struct {
 // feedLimits overrides the size limits of a feed, and of one edit or value in it. A zero field means the default.
 type feedLimits struct{ bytes, valueBytes int }
 
-// feed buffers the recent key changes of one company. A cursor is the index of the last entry that a watcher has seen. The cache
-// of live documents has a feed of its own, in which versions take the place of log indexes.
+// feed buffers the recent key changes of one company, for watchers that poll it. A watcher sends its cursor, which is the index
+// of the last entry that it has seen, and gets the changes after that. The buffer covers the indexes (begin, last]:
+//
+//	cursor < begin          lost: the feed cannot tell what has changed, and the watcher reads its keys again
+//	begin <= cursor < last  the watcher gets the rows after its cursor
+//	last <= cursor          the watcher waits for the next change
+//
+// There are two kinds of feed. A feed in the feedTable is filled from the log, by recordEntry. The cache of live documents has a
+// feed of its own, which recordLive fills, and in which versions take the place of log indexes.
 type feed struct {
 	// The feed takes only entries of this generation. A restore or recovery replaces the company's state without a log
 	// entry, so a feed that continued into the next generation would hide those changes.
@@ -49,12 +56,12 @@ type feed struct {
 	// limits are those of the feedTable.
 	limits feedLimits
 
-	mu         sync.Mutex // guards what follows
-	begin      uint64     // all changes after this index are in rows
-	last       uint64     // index of the last applied entry
-	rows       []feedChange
-	bytes      int
-	lastPolled time.Time
+	mu         sync.Mutex    // guards what follows
+	begin      uint64        // all changes after this index are in rows; it rises when rows are evicted
+	last       uint64        // index of the last applied entry
+	rows       []feedChange  // in the order of their indexes; the changes of one entry share an index
+	bytes      int           // the sum of their sizes
+	lastPolled time.Time     // set by subscribe, and read by closeIdle
 	changed    chan struct{} // closed by the next change; nil while nobody waits
 	closed     bool          // the feed was replaced or removed
 
@@ -62,7 +69,7 @@ type feed struct {
 
 	// renewals is used only in a feed of live documents. It has encoded rows with the version that each document had when this
 	// leader took over. They let a watcher of the previous leader find out which of its documents are still current.
-	renewals []byte // the versions that live documents had when this leader took over
+	renewals []byte
 }
 
 // feedChange is one change, encoded for the wire.
@@ -290,9 +297,11 @@ func (f *feed) collect(
 		return nil, f.last, true, nil
 	}
 
+	// A reply never splits the changes of one entry. So the loop remembers the last boundary between entries, to which it falls
+	// back if the reply becomes too long: complete is the length of rows there, and next is the cursor for it.
 	next = max(cursor, f.last) // the cursor may come from another owner, which is ahead of this one
 	from := sort.Search(len(f.rows), func(i int) bool { return f.rows[i].index > cursor })
-	complete := 0 // the length of rows at the last boundary between entries, because a reply never splits an entry
+	complete := 0
 	for i := from; i < len(f.rows); i++ {
 		x := &f.rows[i]
 		startsEntry := i > from && f.rows[i-1].index != x.index

@@ -13,6 +13,10 @@ import (
 
 // This file serves requests for live documents from the leader's memory. c.mu is held throughout. Each serve method returns true
 // if it has dealt with the request, and false if the request must bypass the cache and go to the log or the replica.
+// To have dealt with a request is to have answered it, or to have arranged that it is served again later.
+//
+// c.set (package live) holds the cached documents and issues their versions, and c.r is the replica, whose state service.View
+// reads. c.afterUnlock defers a function until c.mu is released, and c.afterFlush until the dirty documents are in the log.
 //
 // Each method checks the leader lease after its work and before it replies (DOCUMENTS2). Without the lease, another node may
 // have become the leader, so confirmLeadership asks a majority, and then serves the request again.
@@ -87,7 +91,7 @@ func (c *cache) serveChange(q *request) bool {
 	}
 
 	// Check whether this is a retry of a request that has been answered, either from memory or by the log.
-	x := &q.items[q.changed]
+	x := &q.items[q.changed] // the one item that changes a key; the others are checks
 	firstOutcome, repeated := c.set.Answered(q.m, x.Key)
 	if !repeated {
 		service.View(c.r, func(log *company.Company) { repeated = log.Answered(q.m) })
@@ -105,6 +109,8 @@ func (c *cache) serveChange(q *request) bool {
 		step = c.set.Plan(q.m, q.items, q.changed, c.loggedVersion)
 	}
 
+	// Accept the step only if nothing stands in its way. The first two obstacles send the request through the log, and after the
+	// other two it is served again.
 	switch {
 	case !c.hasSpace(step.Space): // the company might have no space for the write-back (DOCUMENTS3)
 		return false

@@ -23,9 +23,9 @@ func (s *Service) SuspendCache(ctx context.Context, id message.CompanyID) (relea
 	release = func() {
 		c := s.cacheOf(id)
 		if c != nil {
-			// The transfer may still be in progress, so close the cache. Opening it takes a proposal, and Raft drops proposals
-			// during a transfer, so it stays closed until the outcome is certain. Counting a bypass keeps a write-back that is
-			// already in flight from opening it.
+			// The transfer may still be in progress, so the cache must not serve from memory yet. Close it. It opens again only
+			// after a proposal, and Raft drops proposals during a transfer, so it stays closed until the outcome is certain.
+			// A write-back that is already in flight must not open it either, and does not if c.bypasses has changed.
 			c.mu.Lock()
 			c.bypasses++
 			c.invalidate()
@@ -70,9 +70,14 @@ func (s *Service) ShuttingDown() bool { return s.stopping.Load() }
 
 // Shutdown writes back all dirty documents. The node calls it before it cancels its context.
 //
-// If all nodes stop at once, every leader needs a majority for its own write-back, so this node stays until the other
-// leaders have finished. They may get the order to stop slightly later, so it polls them for peerShutdownGrace.
-// A leader that keeps running writes back too, and dirties nothing more if it needs this node (DOCUMENTS5).
+// If all nodes stop at once, every leader needs a majority for its own write-back, so this node must not leave too early. It
+// takes three steps:
+//
+//  1. It writes back the documents of the companies that it leads.
+//  2. It tells the other nodes that it is stopping. A leader that needs this node for its majority then dirties no more documents
+//     (losingMajority, DOCUMENTS5).
+//  3. For each company that it follows, it waits for the leader's write-back. The leader may get the order to stop slightly
+//     later, so this is repeated until the leader is stopping too, or peerShutdownGrace has passed.
 func (s *Service) Shutdown(ctx context.Context) {
 	ctx, cancel := wait.Within(ctx, shutdownTimeout)
 	defer cancel()

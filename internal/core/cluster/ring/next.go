@@ -7,6 +7,26 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the planner. The directory's leader calls it repeatedly, and proposes the one change that it returns. Each call
+// builds a new planner from the directory, and tries the rules in order. A rule is a method that returns a Change and true, or
+// false if it has nothing to do.
+//
+// Most changes are a MOVE, whose meaning depends on its node (to) and its replica ID (from):
+//
+//	to      from   meaning
+//	a node  0      add a replica on that node
+//	a node  an ID  replace that replica with a new one on that node (cancelTrim has a special case)
+//	NoNode  an ID  remove that replica, or cancel its join
+//
+// The rules test a node with these predicates:
+//
+//	away      unreachable right now
+//	down      the last choice for a new replica: dead, never heard from, or with a nearly full disk
+//	stopped   both down and away
+//	dead      unreachable for so long that its replicas are replaced
+//	excluded  gets no more replicas: dead, leaving, gone, or given up by a user (Lost)
+//	usable    has started, and is not excluded. It may still be away or down.
+
 // MaxConcurrentMoves limits the number of companies that change owners concurrently, because a replica that is catching up uses the
 // other owners' disks and network.
 const MaxConcurrentMoves = 2
@@ -97,19 +117,19 @@ func NextWith(d *message.Directory, b Liveness) Change {
 	return change
 }
 
-// planner holds a directory and the statistics that Next derives from it.
+// planner holds a directory and the statistics that newPlanner derives from it.
 type planner struct {
 	d         *message.Directory
 	dead      func(message.NodeID) bool
 	down      func(message.NodeID) bool
 	away      func(message.NodeID) bool
-	usable    []message.NodeID // neither gone nor leaving nor dead
-	isUsable  map[message.NodeID]bool
-	load      map[message.NodeID]int // by node, the companies >= 1 that it will own once all moves have finished
-	preferred map[message.NodeID]int // by node, how many of those have it as first owner (preferred leader)
-	moves     int                    // moves that are in progress and not stuck
-	waiting   int                    // how many of those add an owner on a stopped node, and so transfer nothing
-	position  map[message.NodeID]int // by node, its index on the circle
+	usable    []message.NodeID        // in ID order
+	isUsable  map[message.NodeID]bool // the same nodes, as a set
+	load      map[message.NodeID]int  // by node, the companies >= 1 that it will own once all moves have finished
+	preferred map[message.NodeID]int  // by node, how many of those have it as first owner (preferred leader)
+	moves     int                     // moves that are in progress and not stuck
+	waiting   int                     // how many of those add an owner on a stopped node, and so transfer nothing
+	position  map[message.NodeID]int  // by node, its index on the circle
 
 	// admit (space.go) uses the next three to decide whether a new replica fits on its node.
 	measure  func() Usage               // Liveness.Used
@@ -374,7 +394,9 @@ func (p *planner) shouldCancelJoin(c *message.Company, o message.Owner) bool {
 		return false
 	}
 
-	replaces := o.Instead // or else the lost replica on the same node; stays 0 if o adds a missing owner
+	// replaces is the replica that o replaces: o.Instead, or else the replica on o's own node, whose disk was lost. It is 0 if o
+	// adds a missing owner.
+	replaces := o.Instead
 	for _, old := range c.Owners {
 		if replaces == 0 && old.Node == o.Node && !old.Joining {
 			replaces = old.Replica
@@ -387,7 +409,8 @@ func (p *planner) shouldCancelJoin(c *message.Company, o message.Owner) bool {
 		return addsOwner && hasAlternative && !p.down(alternative)
 	}
 
-	// The node is excluded. Only a join that replaces a lost replica on the same node may continue.
+	// The node is excluded, so the join is canceled. The exception is a join that replaces a replica on the same node, has no
+	// alternative, and whose node is not leaving.
 	old := c.Owner(replaces)
 	changesNode := old != nil && old.Node != o.Node
 	return hasAlternative || changesNode || addsOwner || p.d.Nodes[o.Node].Leaving
@@ -515,10 +538,14 @@ func (p *planner) moveRegisters() (Change, bool) {
 	return Change{Op: message.REGCHANGE, Nodes: nodes, Epoch: p.d.Epoch}, !same
 }
 
-// registerNodes returns the nodes that should store the registers: all usable nodes or, if a user chose the members (Chosen),
-// those of now that are not leaving. now has the members that the registers have or are moving to. During a reconfiguration every
-// operation also needs a quorum of the new members, so dead ones are dropped. If none remain, the registers stay on the current
-// members.
+// registerNodes returns the nodes that should store the registers. now has the members that the registers have or are moving to.
+//
+// Normally the result is all usable nodes. If a user has chosen the members (Chosen), it is the first of these that is not empty:
+//
+//  1. The nodes of now that stay in the cluster. During a reconfiguration dead ones are dropped too, because every operation then
+//     also needs a quorum of the new members.
+//  2. The current members that stay in the cluster, dead or not.
+//  3. All usable nodes.
 func (p *planner) registerNodes(now []message.Member) []message.NodeID {
 	if !p.d.Chosen {
 		return p.usable
@@ -576,7 +603,9 @@ func (p *planner) balance() (Change, bool) {
 	// skews reports whether a move is bad for the balance of preferred leaders. If the old node has more of them than the new
 	// one, it is best to move a replica that is a preferred leader. Otherwise it is best to move one that is not.
 	skews := func(r relocation) bool {
-		return (r.from == r.c.Owners[0]) != (p.preferred[r.from.Node] > p.preferred[r.to])
+		movesLeader := r.from == r.c.Owners[0]
+		shouldMoveLeader := p.preferred[r.from.Node] > p.preferred[r.to]
+		return movesLeader != shouldMoveLeader
 	}
 	bestFirst := func(a, b relocation) int {
 		return cmp.Or(

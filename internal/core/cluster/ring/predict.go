@@ -7,7 +7,11 @@ import (
 	"dmalloc/message"
 )
 
-// This file runs the planner ahead on a copy of the directory, so that commands and reports can say what it will do.
+// This file runs the planner ahead on a copy of the directory, so that commands and reports can say what it will do. A prediction
+// repeatedly asks some of the planner's rules (next.go) for a change, and applies it to the copy as if it had finished at once.
+//
+// Two kinds of change occur. A MOVE adds, replaces or removes a replica. A NEEDS records the companies' usage, by which the
+// nodes' memory is then divided instead of equally. After either, the companies' capacities are computed again.
 
 // rule is one of the planner's rules.
 type rule func(*planner) (Change, bool)
@@ -131,6 +135,7 @@ func MemoryToReplace(d *message.Directory, b Liveness) uint64 {
 		return 0
 	}
 
+	// It does not fit. Compute the memory with which every node could give its companies the wanted capacities.
 	if d.Format() < message.NeedsFormat { // the shares are equal, so each must cover the largest company
 		for id := range wanted {
 			wanted[id] = largest

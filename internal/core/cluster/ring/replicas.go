@@ -58,10 +58,12 @@ func (p *planner) trim() (Change, bool) {
 		if c.Changing() || len(c.Owners) <= wantedAmong(p.d, c.ID, message.MaxReplicas) {
 			continue
 		}
+		// The directory's wanted size depends on which nodes are available. Compute it again without the absent ones.
 		if c.ID == 0 && !OnEveryNode(p.d.Settings) && len(c.Owners) <= directorySize(p.d, CompanyFactor(p.d), absent) {
 			continue // a smaller directory would be safer only if nodes that are not running were available
 		}
 
+		// In each comparison, the greater owner is the better one to remove.
 		worst := slices.MaxFunc(c.Owners, func(a, b message.Owner) int {
 			return cmp.Or(
 				compareBool(p.away(a.Node), p.away(b.Node)),
@@ -95,9 +97,12 @@ func (p *planner) cancelTrim() (Change, bool) {
 }
 
 // RegistersIgnoreSites reports whether the registers' replicas are placed without regard to zones and hosts, for the sake of
-// older clients. Those do not know sites, so nodes normally forward their requests. But nodes cannot act for a client if
-// registers are signed, and with `--acks all` they cannot tell which requests need all replicas. In such clusters, the registers
-// are spread only once the operator has run `replicas` or set a zone.
+// older clients.
+//
+// An older client does not know sites, so it may send a request to the wrong replicas. Normally a node forwards the request for
+// it. That is impossible in two kinds of cluster: a node cannot act for a client if registers are signed, and with `--acks all`
+// it cannot tell which requests need all replicas. There the registers are spread only once the operator has run `replicas` or
+// set a zone.
 func RegistersIgnoreSites(d *message.Directory) bool {
 	breaksOlderClients := d.Settings.Signed || d.Settings.Acks == "all"
 	unconfigured := d.Replicas == 0 && len(d.Registers.Sites) == 0 // `replicas` was never run, and sites are not in use yet
@@ -151,6 +156,7 @@ func (p *planner) layOutRegisters() (Change, bool) {
 		return n/2 + 1
 	}
 	available := func(m message.Member) bool { return !p.dead(m.Node) && !p.away(m.Node) }
+	// Give the copy r the wanted layout, and check that every shard would have a quorum of available replicas.
 	r.Replicas = want.Replicas
 	r.Sites = want.Sites
 	_, few := ShardWithoutQuorum(r, quorum, available)

@@ -7,6 +7,16 @@ import (
 	"dmalloc/message"
 )
 
+// The directory says which owners a company should have, and Raft says which members it has. The company's leader closes the gap
+// one Step at a time, and tells the directory when a change has finished (Record, Forget). The directory's flags on an owner
+// mean:
+//
+//	Joining  Leaving
+//	no       no       it should be a voter
+//	yes      no       it should become a voter, possibly in place of an old replica (stepper.replaces)
+//	no       yes      it should be removed
+//	yes      yes      its join was canceled, so it should be removed unless that is too late
+
 // Step is one action that brings a company's Raft membership closer to the owners that the directory lists.
 type Step struct {
 	Kind    StepKind
@@ -58,7 +68,7 @@ func NextStep(
 
 	// Start with members that the directory no longer lists. Such a replica joined or was promoted, and was then lost or
 	// canceled before the directory recorded that. It would otherwise count toward the quorum forever.
-	var wait Step
+	var wait Step // the result if no step can be taken now: the last Wait, or Settled if there was none
 	if old, ok := p.unlisted(); ok {
 		wait = p.remove(old)
 		if wait.Kind != Wait {
@@ -102,11 +112,11 @@ func (p *stepper) unlisted() (lowest uint64, found bool) {
 	return lowest, found
 }
 
-// step returns the next step for one owner.
+// step returns the next step for one owner. In both switches, the first case that matches decides.
 func (p *stepper) step(o message.Owner) Step {
-	_, votes := p.now.Voting[o.Replica]
-	_, joined := p.now.Joining[o.Replica]
-	old, replaces := p.replaces(o)
+	_, votes := p.now.Voting[o.Replica]   // Raft has it as a voter
+	_, joined := p.now.Joining[o.Replica] // Raft has it as a learner
+	old, replaces := p.replaces(o)        // meaningful only if o is joining
 	switch {
 	case !o.Joining && !o.Leaving:
 		return p.stayingStep(o, votes)
@@ -114,11 +124,12 @@ func (p *stepper) step(o message.Owner) Step {
 		return Step{Record, o.Replica, o.Node}
 	case o.Leaving && (votes || joined):
 		return p.remove(o.Replica)
-	case o.Leaving || p.now.Gone[o.Replica]:
+	case o.Leaving || p.now.Gone[o.Replica]: // it is not a member of Raft, so only the directory still lists it
 		return Step{Forget, o.Replica, o.Node}
 	}
 
-	// The owner is joining.
+	// The owner is joining. Over time it takes the steps Join, Wait, Promote, the removal of the old replica, and Record. If the
+	// old replica is dead or has lost its disk, its removal comes before Promote.
 	_, oldVotes := p.now.Voting[old]
 	remains := replaces && oldVotes // the replica that it replaces has yet to be removed
 	switch {

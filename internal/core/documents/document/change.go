@@ -43,8 +43,11 @@ type Change struct {
 // End is the Index after all entries.
 const End = math.MaxInt32
 
-// entryOrder tracks the order of a document's entries while changes are applied, without copying the entries. It refers to them
-// by number: the n existing entries are 0 to n-1, and the entry that change i inserts or modifies is n+i.
+// entryOrder tracks the order of a document's entries while changes are applied, without copying the entries. It refers to an
+// entry by a number, which is not its position: the n existing entries are 0 to n-1, and the entry that change i inserts or
+// modifies is n+i. For example, if change 0 inserts an entry after the first of three, order becomes [0 3 1 2].
+//
+// S is the type of an ID, so that the entries may be either decoded or still in their stored bytes.
 type entryOrder[S ~string | ~[]byte] struct {
 	order []int32          // the entries' numbers, by position
 	keyed bool             // the entries are sorted by ID

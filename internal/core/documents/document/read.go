@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file reads documents, changes and edits from JSON, with a walker (walk.go). A quota (limits.go) is the remaining allowance
+// of a count or a size, and is used up while the input is read: w.spend subtracts from it, and fails the walker if it runs out.
+// The variables entryCount, documentSize, editSize and so on hold the full allowances, and are copied before use.
+
 // Parse decodes a JSON document in UTF-8 or UTF-16, with or without a byte order mark. It ignores _hash and __index, which are
 // derived. Entries may lack _id and _sig (see Sign). A top-level array is a list of entries. Parse stops at the first entry,
 // member or level that exceeds a limit.
@@ -227,6 +231,7 @@ func (c *Change) parts() int {
 // part reads element i of a change's JSON array into c. The elements are the kind, the position (only for Insert and Move), the
 // entry, ID or link, and an optional annotation.
 func (w *walker) part(c *Change, i int, size *quota) {
+	// The order matters: the last three cases see only the element that holds the entry, the ID or the link.
 	switch {
 	case i == 0:
 		word := w.text("the type of a change")

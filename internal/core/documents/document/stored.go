@@ -9,6 +9,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file encodes a document as a company stores it (see frame), together with its history.
+//
+// The history has a record for each of the last HistoryLen edits, oldest first: the edit's ID, the version that the document had
+// before it, and its report. A merge calls findEdit, so that a retry gets the stored report instead of being applied again, and
+// then addEdit. Two limits bound the history: the oldest record goes when there are HistoryLen, and older records lose only their
+// reports when those exceed maxReports.
+
 const (
 	storedVersion = 1
 	flagKeyed     = 1
@@ -109,8 +116,8 @@ func (f *frame) read() []Entry {
 	for i := range all {
 		e := f.entry(int32(i))
 		idLen := int(e[0])
-		textLen := idLen + int(e[1]) // of the ID and the sig
-		fields := e[entryHeaderLen(e):]
+		textLen := idLen + int(e[1])    // of the ID and the sig
+		fields := e[entryHeaderLen(e):] // after the three lengths come the ID, the sig and the body
 
 		texts.Write(fields[:textLen])
 		text := texts.String()[texts.Len()-textLen:]
@@ -193,7 +200,7 @@ type historySummary struct {
 	reports int    // total size of the reports
 	first   int    // size of the oldest record's report
 	second  int    // offset of the second record
-	before  uint64 // the document's version before the second record's edit
+	before  uint64 // the version before the second record's edit, which becomes forgotten if the oldest record is dropped
 }
 
 // findEdit looks up an edit in a history. If it is absent, findEdit also returns a summary of the history. It decodes the same

@@ -33,10 +33,10 @@ func decodeValid(b []byte) ([]byte, error) {
 // walker reads JSON that is known to be valid, so it checks neither the syntax nor the end of its input. It reports only what
 // documents forbid, such as two members with the same name.
 type walker struct {
-	b     []byte
-	at    int
-	depth int // within the current entry
-	err   error
+	b     []byte // the input
+	at    int    // the offset of the next byte to read; an error reports this position, so callers move it back to the culprit
+	depth int    // of nested lists and objects, within the current entry
+	err   error  // the first error
 
 	size      *quota // bytes that the current entry may have
 	unlimited bool   // quotas do not apply

@@ -27,6 +27,25 @@ var zeros [MaxRun * message.PageSize]byte
 
 // Holder is one node's side of the protocol. It requests pages from the home, and sends, downgrades or invalidates its copies
 // when the home tells it to.
+//
+// The node's copy of a page has one of five states. Programs can access only the first two, which are the valid ones:
+//
+//	Shared      a read-only copy
+//	Exclusive   the only valid copy, which is writable
+//	spare       a backup copy, of which any node may have a newer version
+//	spareFor+n  a backup copy, of which only node n, its recipient, can have a newer version
+//	Absent      no copy
+//
+// These events change the state:
+//
+//	Bytes, Zeros, Upgrade     the reply to a Want: the page becomes Shared, or Exclusive for a write
+//	Downgrade, Give to read   it becomes Shared
+//	Give to write, to node n  it becomes spareFor+n, and Absent once Settled confirms its arrival
+//	Drop                      it becomes Absent
+//	Freeze                    a valid page becomes a spare
+//	Revive, Forget            the home's recovery makes a spare Shared, or Absent
+//
+// With KeepSpares, a page stays a spare wherever it would become Absent.
 type Holder struct {
 	// KeepSpares makes the node keep its last version of every page that it gives up (COHERENCE9).
 	KeepSpares bool
@@ -36,10 +55,11 @@ type Holder struct {
 	mem   Memory
 	out   Sender
 
+	// Enter resets these for each epoch.
 	epoch        uint64 // 0 before Enter and after Freeze
 	home         message.NodeID
-	begun        bool // the home has sent Begin in this epoch
-	pendingWants []pageRun
+	begun        bool             // the home has sent Begin in this epoch
+	pendingWants []pageRun        // the Wants that have no reply yet; a reply names its Want by the first page
 	given        map[int]struct{} // pages that it gave to a writer in this epoch, and whose spares await releaseSpares
 }
 
@@ -254,7 +274,8 @@ func (h *Holder) protect(m Message) {
 	}
 }
 
-// releaseSpares discards the spares of pages that have returned to this node, or that it sent with a stamp less than before.
+// releaseSpares goes through the pages in h.given, and discards the spare of each that no longer needs one: either the page has
+// returned to this node, or it was sent with a stamp less than before, and so has arrived.
 func (h *Holder) releaseSpares(before uint64) {
 	if h.KeepSpares { // the node keeps all spares, so there is nothing to release
 		clear(h.given)

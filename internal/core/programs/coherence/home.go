@@ -8,6 +8,17 @@ import (
 	"dmalloc/message"
 )
 
+// The home serves a member's Want for pages in these steps:
+//
+//  1. Handle queues the request in h.wants, and advance passes the queue to serve after every event.
+//  2. serve leaves it waiting while its first page is busy, or until the log has lent the page's unit (borrow, in loan.go).
+//  3. transferPages marks the pages as busy. For a write, it sends Drop to the holders other than the source, and awaits their
+//     Done.
+//  4. The pages then come from a holder (Give), from the log (Bytes or Zeros), or are already at the requester (Upgrade).
+//  5. The requester's Done ends the transfer. An Upgrade needs none.
+//
+// Nothing blocks: a step that waits leaves a callback in its transfer, or with the Log.
+
 // Log is the company's Raft log, as seen by the home of one epoch. Each method returns immediately, and calls its parameter then
 // when it has completed. After a failure the callback is never invoked, and the Home's caller starts a new epoch.
 type Log interface {
@@ -33,19 +44,19 @@ func (s memberSet) all() iter.Seq[int] {
 	}
 }
 
-// pageInfo is the home's record of one page.
+// pageInfo is the home's record of one page. While the page is busy, it has the state that the page will have after the transfer.
 type pageInfo struct {
 	holders   memberSet // the members with a valid copy
-	exclusive bool
-	dirty     bool // may be newer than the log's version
-	busy      bool // part of a transfer
-	lost      bool // its latest version may be on an absent member (COHERENCE6)
+	exclusive bool      // there is one holder, which may write
+	dirty     bool      // may be newer than the log's version
+	busy      bool      // part of a transfer
+	lost      bool      // its latest version may be on an absent member (COHERENCE6)
 }
 
 // transfer is an operation in progress on a run of pages: a move to another node, a save or an invalidation.
 type transfer struct {
 	pageRun
-	stamp       uint64
+	stamp       uint64            // issued when it began; a holder that gives the pages away puts it on its spares
 	pendingAcks int               // Done messages still expected
 	then        func(data []byte) // called after the last one
 }
@@ -60,19 +71,20 @@ type want struct {
 // Home coordinates access to the pages of one shared memory region for one epoch. It starts by collecting the members' tables
 // (recovery.go). It then serves their requests, borrowing units from the log and returning them as needed (loan.go).
 type Home struct {
-	m    message.Mapping
+	m    message.Mapping // a private copy, whose Units follow the loans that this Home obtains and returns
 	out  Sender
 	log  Log
 	self int // this node's index in the mapping's Members
 
+	// Recovery, at the start of the epoch.
 	reports    []report  // the members' tables, by index; nil once recovery is complete
 	unreported memberSet // members whose tables have not arrived yet
-	present    memberSet
+	present    memberSet // the members that are present in this epoch
 
-	pages      []pageInfo
-	locked     []bool // units whose loan is being changed
-	lostUnits  []int  // the units that have a lost page, in ascending order
-	lostPages  int
+	pages      []pageInfo        // by page number
+	locked     []bool            // by unit: its loan is being changed, so none of its pages is granted
+	lostUnits  []int             // the units that have a lost page, in ascending order
+	lostPages  int               // the number of lost pages
 	stamp      uint64            // the last stamp that was issued
 	givers     memberSet         // members that may have spares to release
 	transfers  map[int]*transfer // by first page
@@ -220,6 +232,7 @@ func (h *Home) serve(w want) bool {
 		return true
 	}
 
+	// A page is blank if no node has it and the log has only zeros for it. The pages that follow are tested only if they equal p.
 	blank := func(page int) bool { return p.holders == 0 && h.m.Units[h.unit(page)].Blank }
 	if blank(w.first) {
 		// No other node uses blank pages yet, and a program reads them only to write them, so grant several for writing.

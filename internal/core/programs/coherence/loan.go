@@ -46,18 +46,22 @@ func (h *Home) borrow(r pageRun, loan message.Loan) {
 	})
 }
 
-// writeBack saves the dirty pages of a range of units in the log and returns the units, one batch at a time.
+// writeBack saves the dirty pages of a range of units in the log and returns the units, one batch of units at a time. A batch
+// goes through the stages below. advanceWriteBacks calls runStage after every event, and moves on to the next stage when it
+// returns true.
 type writeBack struct {
-	next, end  int             // the remaining units are [next, end)
+	// The task, which Recall or flush sets.
+	next, end  int             // the remaining units are [next, end); next advances with each batch
 	loan       message.Loan    // the highest loan that may remain
 	invalidate memberSet       // members whose copies it invalidates
 	then       func(lost bool) // called when all units are done
 	lost       bool            // a unit was skipped because it has a lost page
 
-	lockedEnd int // the current batch is the units [next, lockedEnd)
+	// The current batch.
+	lockedEnd int // its units are [next, lockedEnd)
 	stage     int
-	cursor    int // the next page to save
-	inFlight  int // operations in progress
+	cursor    int // the next page to save, in stageSave
+	inFlight  int // the saves, invalidations and log steps that have not completed; the next stage waits for them
 }
 
 // Each batch of a writeBack goes through these stages.
@@ -113,6 +117,7 @@ func (h *Home) advanceWriteBacks() (unlocked bool) {
 			wb.stage++
 		}
 
+		// The batch is finished once it has reached the last stage, and its last log step has completed.
 		unlocked = wb.stage == stageUnlock && wb.inFlight == 0
 		if unlocked {
 			clear(h.locked[wb.next:wb.lockedEnd])

@@ -11,8 +11,20 @@ import (
 	"dmalloc/message"
 )
 
-// This file is the replicated state machine of a mapping. m.Attended() means that a member is present. A member's Session
-// identifies its mapd, and its Since, Joined and Left are the epochs of its first join, its latest join, and its becoming absent.
+// This file is the replicated state machine of a mapping. Its steps are:
+//
+//	MapJoin    a node becomes a present member                              new epoch
+//	MapLeave   a member leaves in good order                                new epoch
+//	MapExpire  a member's lease has expired, so it becomes absent           new epoch
+//	MapAccept  a user gives up the pages of the absent members              new epoch
+//	MapClose   the mapping no longer outlives its members                   new epoch only if it Discards
+//	MapUnlink  a program has unlinked the memory
+//	MapLend    the home borrows units
+//	MapReturn  the home gives units back
+//
+// m.Attended() means that a member is present. A member's Session identifies its mapd, and its Since, Joined and Left are the
+// epochs of its first join, its latest join, and its becoming absent. An absent member is dead once its pages can never return;
+// m.Dead is the dead member that left last. m.Awaited lists the nodes whose lease has expired, and whose programs may still run.
 // Loans are ordered: NotLent < LentToRead < LentToWrite.
 
 // Open returns the mapping of an allocation that no node has joined yet.
@@ -46,6 +58,7 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	x := m.Member(s.Member.Node)
 	present := x != nil && x.Left == 0 && x.Session == s.Member.Session // the step names a present member, in its current session
 
+	// The order matters for MapJoin and MapClose, which have two cases each. A step that matches no case only normalizes m.
 	switch {
 	case step == message.MapJoin && m.Scratch() && !s.Scratch: // here, s.Scratch says that the member supports scratch mappings
 		return nil, message.Errorf(message.Unsupported, "the mapd of node %s is from an older dmalloc, and cannot use the heap of a job; end the node's programs, and restart it",

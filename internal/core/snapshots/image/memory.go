@@ -9,6 +9,10 @@ import (
 // Memory writes the pages of a company's address window as a tree. Pages must be added in ascending order, so the tree is built
 // from left to right, and only one tree at each height is unfinished ("open"). When a page is beyond the range of an open tree,
 // that tree is stored and becomes a child of the open tree above it.
+//
+// A slot is the place of one child in a tree. A slot of height 0 covers one page, one of height 1 covers 32, and so on. For
+// example, page 33 goes into slot 1 of a tree of height 0, which goes into slot 1 of the open tree of height 1. Page 64 is beyond
+// that tree of height 0, so adding it stores the tree.
 type Memory struct {
 	onTree func(height int, first uint64, name Name) // if set, it is called with each tree and its first page
 
@@ -16,7 +20,7 @@ type Memory struct {
 	open     [MaxHeight]tree // the unfinished tree at each height
 	pages    [width][]byte   // pages of the lowest open tree, not yet stored
 	next     uint64          // the first page that may follow
-	last     uint64          // the first page of the last addition
+	last     uint64          // the first page of the last addition; every open tree covers it
 	nonEmpty bool            // a page or a tree has been added
 }
 

@@ -64,7 +64,9 @@ const (
 	maxPrefetch = 4  // requests in flight per level, each for up to 32 pages
 )
 
-// copier holds the arguments of Copy.
+// copier holds the arguments of Copy. It walks the tree depth first, and stores a chunk after its children (IMAGE4). Two methods
+// call each other: copyChunk fetches the children of one chunk, 32 at a time, and copyChunks copies each child of such a batch.
+// To hide the latency, copyChunks requests the first children of the next few chunks before it descends into the current one.
 type copier struct {
 	dst Sink
 	src Source

@@ -19,14 +19,26 @@ import (
 //
 // In this file, x is the entry that the moving slots have before the batch. x.move is the rank of the move that wrote it, and
 // x.owner has the slots' keys. If x.target is not 0, the slots are divided: that company has the keys at the positions
-// [x.from, x.before). End is the position after all keys.
+// [x.from, x.before). End is the position after all keys. A move from company A to B changes the entry like this:
+//
+//	                       owner  target  from, before
+//	before the move        A      0
+//	after a batch up to p  A      B       "", p
+//	after the last batch   B      0
+//
+// If the move is cancelled after that batch, the keys return from B to A, again in ascending order:
+//
+//	after a batch up to q  A      B       q, p
+//	after the last batch   A      0
+//
+// b.source and b.target always name the direction in which keys travel now. So in this cancellation, x.target is b.source.
 type batch struct {
 	*Mover
 	move *message.SlotMove
 
 	// These adapt from one attempt to the next.
-	maxKeys, maxBytes uint64
-	patience          int // how many times fetch asks for keys that other transactions still hold
+	maxKeys, maxBytes uint64 // the limits of the batch; fetch halves them if the locked range has grown too large
+	patience          int    // how many times fetch asks for keys that other transactions still hold
 
 	// These belong to the current attempt.
 	source, target side    // what each company stored when load read it: its record and its marker
@@ -126,6 +138,7 @@ func (b *batch) remaining(x entry) (from, limit Position, left bool) {
 
 // advance returns the entry of the moving slots after the keys up to a position have reached the target.
 func (b *batch) advance(x entry, before Position) entry {
+	// Start with the entry for a finished move. The switch below divides the slots if keys remain in the source.
 	next := entry{move: rank(b.move), batch: 1, owner: b.target.id} // batch counts the batches of one move
 	if x.move == next.move {
 		next.batch = x.batch + 1

@@ -7,6 +7,15 @@ import (
 	"dmalloc/message"
 )
 
+// A Mover has two tasks: Move runs the batches of a move (batch.go), and Repair brings outdated records up to date. Both use
+// optimistic concurrency:
+//
+//  1. read gets a company's record and marker, as a side.
+//  2. confirm checks in the directory that no restore has invalidated those reads.
+//  3. The change that stores a new record (replace) also checks that the record and the marker are still as they were read.
+//
+// If a check fails, the step returns errAgain, and starts over after a pause.
+
 // Cluster is what a Mover needs of its client. A method returns an error only if it got no reply.
 type Cluster interface {
 	// Decided reads the directory linearizably.
@@ -138,7 +147,7 @@ func (mv *Mover) repair(only message.CompanyID) error {
 }
 
 // reconcile reads the records of some companies, and merges them with the directory's slot map into the newest entry of each slot.
-// It stores the result in the one company that the parameter only names, or in all of the companies if that is 0.
+// If only is 0, it stores the result in each of those companies that needs it. Otherwise it changes no company but only.
 func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyID) (err error) {
 	sides := make([]side, len(companies))
 	for i, c := range companies {

@@ -10,13 +10,17 @@ import (
 	"dmalloc/message"
 )
 
+// Each company that has taken part in a move stores a Record, which has one entry for each slot of the table. The records of
+// different companies may disagree, because a move updates only its two companies. Entries are therefore ordered by age, and
+// merge keeps the newer one of each slot. The directory's slot map takes part as one more record (recordOf).
+
 // entry says where the keys of one slot are.
 type entry struct {
 	// move and batch order the entries of a slot. Each batch stores a newer one in both of its companies.
 	move  uint64 // the rank of the move that stored the entry; 0 if the slot has never moved
 	batch uint64 // the number of the batch within that move
 
-	owner message.CompanyID
+	owner message.CompanyID // has the slot's keys, except for those in target
 	// While the slot moves, the keys at the positions [from, before) are in the company target. Otherwise target is 0.
 	target       message.CompanyID
 	from, before Position
@@ -83,7 +87,7 @@ func recordOf(t *message.Table) *Record {
 	if t.Move != nil {
 		ended--
 	}
-	move := 2*ended + 1 // outranks the last of those moves, and equals the rank of its cancellation
+	move := 2*ended + 1 // the highest rank that those moves can have: that of the cancellation of the last one
 	return newRecord(LayoutOf(t), func(slot int) entry {
 		return entry{move: move, batch: lastBatch, owner: t.SlotOwner(slot)}
 	})

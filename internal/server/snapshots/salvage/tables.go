@@ -15,6 +15,12 @@ import (
 // owns. If the surviving replica of one company has missed a move, those records disagree. Salvage then settles on one placement
 // of the slots, and rescues the keys that a company must give up but that their new company never received: it copies them
 // there.
+//
+// That takes three passes over the companies, because only one is in memory at a time (SALVAGE6):
+//
+//  1. notePlacements notes each company's records, during the survey.
+//  2. settleTables merges the records, and rescueKeys collects the keys from the companies that must give them up.
+//  3. placeKeys gives each company its new record and the rescued keys, before it is written.
 
 // placement is what a company stores about the slots of one table.
 type placement struct {
@@ -177,8 +183,8 @@ func (s *salvager) placeKeys(c *state) error {
 	}
 
 	for _, t := range s.tables {
-		items := t.Adopt(c.id) // the change that gives c the settled placement; nil if it needs none
-		if int(c.id) >= t.reach {
+		items := t.Adopt(c.id)    // the change that gives c the settled placement; nil if it needs none
+		if int(c.id) >= t.reach { // the company can have no keys of this table
 			continue
 		}
 		if items == nil && len(t.rescued[c.id]) == 0 {
