@@ -53,12 +53,12 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 
 	// Send the same message under the same sequence number. Only its age has changed.
 	m := doubt.m
-	if h.directory().Format() >= message.AttemptFormat {
+	if h.directory().Format() >= message.AttemptFormat { // in an older data format, requests carry no age
 		m.Attempt = m.Attempt.After(time.Since(doubt.since))
 	}
 	const mayBeApplied = true
 	got := h.resume(ctx, doubt.company, &m, mayBeApplied)
-	h.releaseSeq(doubt.company, &m, got.err != nil)
+	h.releaseSeq(doubt.company, &m, got.err != nil) // without a final reply, the change stays in doubt
 	if got.err != nil {
 		return Repeated{}, got.err
 	}

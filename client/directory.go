@@ -10,7 +10,7 @@ import (
 // readDirectory returns the current directory, with a linearizable read from its company.
 func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 	m := message.New(message.DIRECTORY)
-	known := h.directory()
+	known := h.directory() // taken before the request, so the reply should be at least as new
 	m.Value = message.DirectoryLinearizable
 	a, err := rpc.Ask(ctx, caller{h}, directoryCompany, m)
 	if err != nil {

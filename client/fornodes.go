@@ -53,7 +53,7 @@ func (f ForNodes) CommitPlanned(ctx context.Context, c ring.Change) error {
 	case message.GONE:
 		return f.Gone(ctx, c.Node)
 	}
-	return nil
+	return nil // package ring plans no other operations
 }
 
 // Admit adds a node to the directory and returns its ID. n.Key, which the node has chosen at random, identifies it: a second call

@@ -30,7 +30,7 @@ func addNameChecks(lookups *byname.Lookups, m *message.Message) {
 
 // checksOfAddress returns the check for m.Address, if that came from a name.
 func checksOfAddress(lookups *byname.Lookups, m *message.Message) []message.NameCheck {
-	if m.Flags&message.PartOf != 0 {
+	if m.Flags&message.PartOf != 0 { // m goes to a company that does not know the name
 		return nil
 	}
 	r, ok := lookups.Checkable(m.Address)

@@ -65,13 +65,13 @@ func (h *Heap) sendReferable(
 		switch {
 		case reply.Status == message.Done:
 			base.noteAllocated(c, reply.Size)
-			base.noteReply(ctx, c, reply, 0)
+			base.noteReply(ctx, c, reply, 0)                // 0: no allocation is still to be subtracted from the estimate
 			if m.Op == message.BATCH && reply.Size < size { // a full company skips elements instead of refusing
 				base.setFreeSpace(c, 0)
 			}
 		case lacksSpace(reply):
 			base.setFreeSpace(c, reply.AllocReply().Largest)
-		case reply.Status == message.TooOld && m.Op != message.BATCH:
+		case reply.Status == message.TooOld && m.Op != message.BATCH: // package batches documents TooOld for a restore
 			// If the refusal comes from the fence of fenceIfKeyed, the caller may try again, which TooOld would rule out.
 			if multistep.From(ctx).Check(h.directory()) != nil {
 				return nil, message.Errorf(message.Unavailable, "the heap was restored, or a company recovered, during the allocation; try again with the same key")
@@ -85,7 +85,8 @@ func (h *Heap) sendReferable(
 		return reply, err
 	}
 
-	// Follow the referral that c has stored. If that company is full, ask c itself after all.
+	// Follow the referral that c has stored. If that company is full, ask c itself after all. That is a new request, with its own
+	// sequence number and no preference, so c does not answer it with the referral.
 	referred, _ := reply.Address.Company()
 	reply, err = ask(referred, nil)
 	if err != nil || !lacksSpace(reply) {
@@ -102,7 +103,7 @@ func lacksSpace(a *message.Message) bool {
 // referral returns the value of Message.Blocks that asks c to refer a request to a better company, or nil if there is no better
 // one. A cluster with an older data format ignores the field, so the client need not check the format.
 func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) []message.Block {
-	to, ok := h.chooseCompany(size, nil)
+	to, ok := h.chooseCompany(size, nil) // ok is false if no company seems to have the space
 	if to == c {
 		return nil
 	}

@@ -136,7 +136,7 @@ func (h *Heap) freeScoped(ctx context.Context, a message.Addr) error {
 // lookupInSnapshot is Lookup in a snapshot. The nodes of each block are the current owners of its company, which store the snapshot.
 func (h *Heap) lookupInSnapshot(p *Past, a message.Addr) (message.Allocation, error) {
 	x, err := p.Find(a)
-	x.Blocks = h.withNodes(slices.Clone(x.Blocks))
+	x.Blocks = h.withNodes(slices.Clone(x.Blocks)) // withNodes modifies its argument
 	return x, err
 }
 

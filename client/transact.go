@@ -134,6 +134,7 @@ var errRecalled = errors.New("the transaction has already committed")
 // last two may depend on reads, whose replies are not stored. In these cases transact pins (stores) the result in the directory,
 // from where a repetition can recall it.
 func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult, err error) {
+	// commitOnce derives each attempt's client ID from id, so all repetitions must use the same one.
 	id := idempotency.NewID()
 	if h.key != nil {
 		id = h.key.ID
@@ -176,6 +177,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	failed := tx.failedCheckIndex() // an index into tx.items
 	switch {
 	case err == nil:
+		// Nothing has failed, so the result is completed below.
 	case errors.Is(err, errRecalled), spanned && recalled(): // recalled has put an earlier call's result in out
 		return out, nil
 	case h.key != nil && errors.As(err, new(blockedError)): // time ran out, but another repetition may still commit
@@ -185,7 +187,8 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	case failed < len(t.If):
 		return transactResult{}, &FailedCheck{failed, tx.checkFailure(ctx, t.If[failed])}
 	case slots.IsMarker(tx.items[failed].Key): // the check that the table still exists
-		// If the cached directory was out of date, the name may belong to a new table now, so start again.
+		// If the cached directory was out of date, the name may belong to a new table now, so start again. Under an idempotency key
+		// that would not help: the attempts would have the same client IDs, and get the stored refusal.
 		if h.key == nil && rpc.CurrentDirectory(ctx, caller{h}).Epoch > epoch {
 			return h.transact(ctx, t)
 		}
@@ -209,7 +212,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		soon, cancel := rpc.WithTimeout(ctx, caller{h}, resultWait)
 		defer cancel()
 		first, err := idempotency.PinResult(soon, caller{h}, func() (transactResult, error) { return out, nil })
-		if err == nil {
+		if err == nil { // the transaction has committed in any case, so a failure to store the result is not an error
 			return first, nil
 		}
 	}
@@ -311,6 +314,9 @@ func (tx *Tx) check(c TxCheck) error {
 // change adds one change. a is its resolved address.
 func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 	r.Address = &a // a pointer, so the result also has the address that TxMalloc assigns to a
+
+	// Refuse a change to memory that an earlier change of this transaction frees. For TxFree, the first byte stands for the
+	// allocation. The kinds that are not listed access no existing memory.
 	accessedBytes := map[TxKind]int{TxWrite: len(x.Data), TxAdd: 8, TxFree: 1}
 	if n := accessedBytes[x.Kind]; n > 0 {
 		if err := tx.checkNotFreed(a, uint64(n)); err != nil {
@@ -334,7 +340,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		gone := code == message.NotAllocated || code == message.AlreadyFree
 		reused := code == message.InvalidArgument && tx.h.key != nil // a is inside another allocation
 		if gone || reused {
-			tx.add(message.Item{Kind: message.FreeBlock, Size: 1}, a)
+			tx.add(message.Item{Kind: message.FreeBlock, Size: 1}, a) // the true size is unknown, and 0 would be invalid
 			err = nil
 		}
 	case TxPut:

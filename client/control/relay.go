@@ -138,6 +138,7 @@ func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Mess
 		}
 	}
 
+	// All passes have failed. A request that got no reply may have been executed, which matters only if it changes something.
 	readOnly := m.Op == message.FAULTS || m.Op == message.CHRONICLE
 	if unanswered != nil && !readOnly {
 		return nil, message.Errorf(message.Unavailable,

@@ -168,14 +168,14 @@ func (tc *TableClient) load(
 			}
 			row, err = putValue(ctx, st, s, key, v, kind, ifVersion, ttl)
 			return err
-		case len(first) > chunkSize(st) && s.KeyCodec.Content: // bytes that need more than one chunk
+		case len(first) > chunkSize(st) && s.KeyCodec.Content: // too large for one chunk; outside tests, that is exceedsMessage
 			if begun {
 				return message.Errorf(message.Conflict,
 					"the definition of table %s changed during the upload; send the value again", name)
 			}
 			begun = true
 			whole := io.MultiReader(bytes.NewReader(first), from)
-			row, err = putChunked(ctx, st, s, key, whole, kind, ifVersion)
+			row, err = putChunked(ctx, st, s, key, whole, kind, ifVersion) // CheckExpirable has ruled out a TTL
 			return err
 		}
 		row, err = putValue(ctx, st, s, key, first, kind, ifVersion, ttl)

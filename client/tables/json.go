@@ -221,7 +221,9 @@ func prepareValue(
 	}
 
 	c = change{stored: stored, value: nonNil(v), kind: kind, ifVersion: ifVersion, ttl: ttl}
-	if s.KeyCodec.Content && ifVersion == kv.AnyVersion && ttl == 0 { // equal values are stored once
+	// Equal values are stored once, so an existing key is normally a success. A put with a condition or a TTL takes the ordinary
+	// path instead, where Key.Set reports a conflict, or refuses the TTL.
+	if s.KeyCodec.Content && ifVersion == kv.AnyVersion && ttl == 0 {
 		c.content = true
 		c.ifVersion = kv.NoVersion
 	}
@@ -274,6 +276,8 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 		if s.KeyCodec.Content { // fail after a restore, because a restored key needs its chunks
 			ctx = multistep.Begin(ctx)
 		}
+		// Under an idempotency key, an earlier attempt may have removed the key, so a read would mislead. The company must evaluate
+		// the condition, because it remembers its first reply.
 		if tc.store.MayRepeat(ctx) {
 			return removeRowIdempotent(ctx, tc.store, s, key, ifVersion)
 		}

@@ -24,14 +24,15 @@ func (tc *TableClient) TableRemovePrefix(ctx context.Context, name, prefix strin
 }
 
 // removeRange deletes the keys that a selector chooses, as TableRemovePrefix describes.
-func (tc *TableClient) removeRange(ctx context.Context, name string, keys selector) (removed uint64, err error) {
+func (tc *TableClient) removeRange(ctx context.Context, name string, selectKeys selector) (removed uint64, err error) {
 	if kv.SnapshotOf(ctx) != nil {
 		return 0, kv.ErrSnapshot
 	}
 
 	ctx = multistep.Begin(ctx)
 	st := tc.store
-	// Under an idempotency key, the cluster must be able to store the result. Otherwise a retry would remove newer keys.
+	// MayRepeat is true in every attempt under an idempotency key, including the first, except in a transaction. kv.RemoveRange then
+	// stores its result in the directory, so that a retry does not remove newer keys. The cluster's format must allow that.
 	if st.MayRepeat(ctx) {
 		if err := rpc.Supports(ctx, st, directory.CanDeduplicate); err != nil {
 			return 0, err
@@ -39,8 +40,8 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 	}
 
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
-		r, err := keys(s)
-		err = cmp.Or(s.RefuseNamespace(), err)
+		r, err := selectKeys(s)
+		err = cmp.Or(s.RefuseNamespace(), err) // a namespace is refused even if the selection is invalid too
 		if err != nil {
 			return err
 		}
@@ -55,11 +56,12 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 		if tx := st.Tx(ctx); tx != nil {
 			n, err = tx.RemoveRange(ctx, s, r, func(x message.Row) error { return refuseChunked(s, x) })
 		} else {
-			// RemoveRange calls the hook before it removes each page of keys, and the hook's result afterwards.
+			// RemoveRange calls the hook before it removes each page of keys. The hook returns a function, which RemoveRange calls
+			// after that removal. The hook receives st without its idempotency key.
 			var hook kv.RemovalHook
 			if s.KeyCodec.Content { // no other table has chunks
-				hook = func(st *kv.Store, rows []message.Row) (func() error, error) {
-					return chunkCleanup(ctx, st, s, rows)
+				hook = func(unkeyed *kv.Store, rows []message.Row) (func() error, error) {
+					return chunkCleanup(ctx, unkeyed, s, rows)
 				}
 			}
 			n, err = kv.RemoveRange(ctx, st, s, r, hook)

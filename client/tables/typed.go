@@ -59,7 +59,7 @@ func (t *Table[K, V]) decode(s *kv.Schema, k kv.Value, v *V) error {
 
 // missingStoredKeyError is missingKeyError for a key in its stored form.
 func missingStoredKeyError(s *kv.Schema, stored []byte) error {
-	text, _ := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
+	text, _ := s.KeyCodec.Text(stored[len(s.Prefix)+1:]) // without the table's ID and the byte for the key space
 	return missingKeyError(s.Name, text)
 }
 
@@ -128,7 +128,7 @@ func (t *Table[K, V]) prepare(s *kv.Schema, key K, v V, ifVersion uint64, ttl ti
 // Remove deletes a key if it exists.
 func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
 	return t.withKey(ctx, key, func(k kv.Key) error {
-		_, err := t.tc.store.Put(ctx, k.Schema, k.Stored, nil, 0, kv.AnyVersion)
+		_, err := t.tc.store.Put(ctx, k.Schema, k.Stored, nil, 0, kv.AnyVersion) // a nil value deletes the key
 		return err
 	})
 }

@@ -95,6 +95,7 @@ func (w *bulkWriter) Put(r tablefile.Row) error {
 		w.batches[c] = b
 	}
 
+	// Send the batch first if this row would make it too large.
 	sizeWithItem := len(b.data) + len(item.Key) + len(item.Data) + itemOverhead*len(b.items)
 	if sizeWithItem > w.maxBytes {
 		w.flush(c, b)
@@ -109,6 +110,7 @@ func (w *bulkWriter) Put(r tablefile.Row) error {
 	item.Data = b.data[keyEnd:]
 	b.items = append(b.items, item)
 
+	// Send a full batch at once. That includes a single row that exceeds maxBytes.
 	if len(b.items) == w.maxKeys || len(b.data) >= w.maxBytes {
 		w.flush(c, b)
 	}

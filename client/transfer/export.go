@@ -71,7 +71,7 @@ func (tc TransferClient) ExportTable(
 		progress: orIgnore(o.Progress),
 		sorter:   spool.Sorter{Account: spool.NewAccount(ctx)},
 	}
-	defer rows.Reset()
+	defer rows.Reset()                         // releases the sorter's temporary space
 	s, err = st.ReadAll(ctx, s, timeout, rows) // the schema that it returns may be newer, and describes the rows
 	if err == nil {
 		err = rows.sorter.Flush() // now, so that a disk error is reported before the output begins

@@ -70,7 +70,7 @@ func (im *importer) write() error {
 			}
 			previous = append(previous[:0], key...)
 		}
-		if p.due(len(value)) || p.rows == 1 {
+		if p.due(len(value)) || p.rows == 1 { // the first row reports that writing has begun
 			im.options.Progress(fmt.Sprintf("%d of %d rows written", out.written.Load(), im.rows))
 			if err := stopped(im.ctx); err != nil {
 				return err
@@ -138,6 +138,7 @@ func (w *documentWriter) Put(r tablefile.Row) error {
 	for range need {
 		w.slots <- struct{}{}
 	}
+	// The two early returns keep their slots. That does no harm, because write calls Put no more after an error.
 	if err := w.err(); err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	h.writeCopy(req.Dir) // the backup copy of cluster.json
 
 	// Prepare the process, which is this same binary. Each line of its output becomes a report to the launcher.
-	path, err := program("")
+	path, err := program("") // "" selects the running binary
 	if err != nil {
 		return agentReport{}, err
 	}
@@ -91,7 +91,7 @@ func (h *hostAgent) reap(c *child) {
 	c.input.close()
 	close(c.reaped) // first, because report may block
 	h.report(agentReport{Says: eventExited, Node: c.node, Run: c.run, Text: exitText, Last: c.stderr.String()})
-	close(c.reported)
+	close(c.reported) // the host agent waits for this when it removes the node, and when it shuts down
 }
 
 // alive reports whether the process has not been reaped yet.
@@ -104,7 +104,8 @@ func (c *child) alive() bool {
 	}
 }
 
-// program returns path or, if that is empty, a path with which to execute the running binary again.
+// program returns path or, if that is empty, a path with which to execute the running binary again. On Linux that is
+// /proc/self/exe, which still starts this build after its file has been replaced.
 func program(path string) (string, error) {
 	if path != "" {
 		return path, nil

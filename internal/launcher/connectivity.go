@@ -294,6 +294,7 @@ func (l *Launcher) planProbes(only string) map[string][]probeTarget {
 		if !isLocal(to.host) {
 			add("", to)
 		}
+		// This machine is covered by the key "", so only remote hosts remain as sources.
 		for _, from := range l.nodes {
 			onOtherRemoteHost := from.listening && from.host != to.host && !isLocal(from.host)
 			if onOtherRemoteHost && linked(from.id, to.id) {

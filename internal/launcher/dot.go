@@ -212,13 +212,14 @@ func (p *dotParser) statement() ([]nodeRef, error) {
 	return p.chain(first)
 }
 
-// chain parses "a -- b -- {c d} [attributes]". If first is a node, it has already been consumed.
+// chain parses "a -- b -- {c d} [attributes]". If first is a node, it has already been consumed, because statement had to look
+// past it for "=". The first token of a subgraph is still the lookahead.
 func (p *dotParser) chain(first token) ([]nodeRef, error) {
 	nodes, err := p.nodesAt(first)
 	if err != nil {
 		return nil, err
 	}
-	ends := [][]nodeRef{nodes} // the groups of nodes between the "--"
+	groups := [][]nodeRef{nodes} // the groups of nodes between the "--"
 	for {
 		if p.next.kind == arrow {
 			return nil, p.errorAt(p.next, "directed edges (->) are not supported, because links are bidirectional; use --")
@@ -241,10 +242,10 @@ func (p *dotParser) chain(first token) ([]nodeRef, error) {
 		if err != nil {
 			return nil, err
 		}
-		ends = append(ends, nodes)
+		groups = append(groups, nodes)
 	}
 
-	hasEdges := len(ends) > 1
+	hasEdges := len(groups) > 1
 	latency, given, err := p.attributes(hasEdges)
 	if err != nil {
 		return nil, err
@@ -254,16 +255,16 @@ func (p *dotParser) chain(first token) ([]nodeRef, error) {
 	}
 
 	// Connect each node of a group to each node of the next group.
-	for i := range ends[1:] {
-		for _, a := range ends[i] {
-			for _, b := range ends[i+1] {
+	for i := range groups[1:] {
+		for _, a := range groups[i] {
+			for _, b := range groups[i+1] {
 				if err := p.edge(b.at, a.node, b.node, latency); err != nil {
 					return nil, err
 				}
 			}
 		}
 	}
-	return slices.Concat(ends...), nil
+	return slices.Concat(groups...), nil
 }
 
 // nodesAt parses one end of an edge: a node, whose token has already been consumed, or a subgraph, which means all nodes in it.
@@ -359,7 +360,8 @@ func (p *dotParser) attributes(ofEdges bool) (latency time.Duration, given bool,
 	return latency, given, nil
 }
 
-// attribute parses "key [= value]". If the value is missing, it returns the token after the key in its place.
+// attribute parses "key [= value]". If the value is missing, it returns the token after the key in its place, so that the error
+// for a latency without a value has a position.
 func (p *dotParser) attribute() (key, value token, err error) {
 	key = p.next
 	if err := p.expect(word); err != nil {
@@ -454,6 +456,7 @@ func (p *dotParser) checkConnected() error {
 		}
 	}
 
+	// Report a node without any edge first, because that error can suggest an edge.
 	for n := range reached {
 		if p.nodes > 1 && len(neighbors[n]) == 0 {
 			return message.Errorf(message.InvalidArgument, "%s: node %d has no edge, but every node from 0 to %d needs one; add an edge such as %d -- %d",

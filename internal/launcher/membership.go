@@ -460,6 +460,7 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 		}
 	}
 
+	// n is not nil here, because CheckRemoval refuses an unknown node.
 	if !n.Gone && !n.Leaving {
 		if err := directory.Dismiss(ctx, id); err != nil { // marks it as leaving, so that the cluster moves its data away
 			return fmt.Errorf("remove node %s: %w", id, err)

@@ -61,7 +61,7 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 		m.Data = paging.Encode(&q)
 		a, err := c.Caller.Call(ctx, leader, m, replyTimeout)
 		sent = true
-		q.First = false // a broker may have seen the request now
+		q.First = false // First tells the broker that no other request has had this ID, which is no longer true
 
 		switch {
 		case err == nil && a.Status == message.Done: // the broker has replied; r has the outcome, or says that it is pending
@@ -76,6 +76,7 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 				return r, paging.Replaced(q.Namespace) // an error other than Stale, which the caller does not retry
 			}
 			if !r.Pending {
+				// A temporary error describes only this attempt. The write may have been applied by the one whose reply was lost.
 				unknown := write && lost && !idempotency.IsFinal(r.Err())
 				return r, withUnknownOutcome(r.Err(), unknown)
 			}
@@ -86,7 +87,8 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 		case err == nil && (a.Status == message.Forbidden || a.Status == message.InvalidArgument):
 			return new(paging.Reply), a.Err()
 		case ctx.Err() == nil: // the broker has failed or moved
-			// Unless this node has plainly refused a request that no broker had begun, the request may have been completed.
+			// The request may have been completed if no reply came, if the broker was stopped while it served the request (Retry),
+			// or if a broker had begun it earlier (Continue). Any other refusal means that nothing was done.
 			if err != nil || a.Status == message.Retry || q.Continue {
 				lost = true
 			}

@@ -77,6 +77,7 @@ func (s *Session) Run(ctx context.Context) {
 		r, err := s.client.Ask(attempt, message.PagerWatch, q)
 		cancel()
 
+		// An interrupted request matches neither case. It was a long poll, which carries no changes, so none has to be repeated.
 		switch {
 		case err == nil:
 			q.Ack = slices.Collect(maps.Keys(r.Fresh)) // the next request acknowledges these answers

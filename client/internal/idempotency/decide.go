@@ -36,7 +36,7 @@ func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) er
 	// token of that one.
 	m.Client = p.client
 	m.Seq = 1
-	m.Low = 1
+	m.Low = 1 // the client's oldest unfinished request, so the reply is still needed
 	m.Token = p.attempt
 
 	a, err := c.DoNumbered(ctx, m)
@@ -89,6 +89,7 @@ func Decide[C Caller, T any](
 		}
 
 		if decision == nil {
+			// The commit has the same client ID as the RECORDs with commitLabel, so they all share one stored reply.
 			commit := &CommitPoint{op: op, client: c.Key().stepID(commitLabel), attempt: rand.Uint64() | 1}
 			v, err = run(c.WithCommitPoint(commit).(C))
 			if err == nil {

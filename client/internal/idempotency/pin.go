@@ -82,7 +82,8 @@ func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)
 	if len(data) > message.MaxData {
 		return v, message.Errorf(message.InvalidArgument, "the result (%s) is too large to store for an idempotency key", message.SizeText(uint64(len(data))))
 	}
-	a, err := Record(ctx, c, label, message.RecordResult, data, err) // the reply has what the first attempt stored
+	// Store the result, or err if f was refused. The reply has what the first attempt stored.
+	a, err := Record(ctx, c, label, message.RecordResult, data, err)
 	if err != nil {
 		return v, err
 	}
@@ -93,7 +94,7 @@ func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)
 // so the error must not say that nothing was changed.
 func PinResult[T any](ctx context.Context, c Caller, change func() (T, error)) (T, error) {
 	v, changeErr := change()
-	if !IsFinal(changeErr) {
+	if !IsFinal(changeErr) { // nothing is stored, and the error already describes the state of the change
 		return v, changeErr
 	}
 

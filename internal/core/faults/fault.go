@@ -153,7 +153,7 @@ func (f *Fault) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &k); err != nil {
 		return err
 	}
-	parsed, err := Parse(strings.Fields(k.Fault), message.MaxNodes)
+	parsed, err := Parse(strings.Fields(k.Fault), message.MaxNodes) // the cluster's size is not known here, so accept any node
 	if err != nil {
 		return err
 	}

@@ -67,6 +67,7 @@ func Parse(words []string, nodes int) (Fault, error) {
 		return fault, nil
 	}
 
+	// No form matches. "disk" begins two of them, so it gets a more specific error.
 	if words[0] == "disk" {
 		found := "nothing"
 		if len(words) > 1 {

@@ -210,7 +210,7 @@ func (p *adversary) storeUncertified(number int) {
 	x.ts += 1000 // honest replicas refuse to permit this timestamp, so only Byzantine ones sign
 	r, _ := p.certify(number, x)
 	if len(r.Permits) > 0 {
-		copies := p.w.rng.IntN(2) * signed.Quorum(p.w.trust.Registers.Replicas)
+		copies := p.w.rng.IntN(2) * signed.Quorum(p.w.trust.Registers.Replicas) // none, or a quorum
 		r.Permits = slices.Repeat(r.Permits[:1], copies)
 	}
 	p.store(number, r, 100)

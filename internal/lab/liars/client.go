@@ -61,7 +61,7 @@ func (c *client) write(number int, then func()) {
 	written := w.history.write(number, value, c.key.Public().Writer()) // records the call; written records the return
 	w.trace("%s writes %q to register %d", c.name, value, number)
 
-	c.trust = cmp.Or(c.trust, w.trust)
+	c.trust = cmp.Or(c.trust, w.trust) // only the first operation takes the newest view; resend may update it later
 	c.run(signed.NewWrite(c.trust, idOf(number), w.nonce(), c.key, []byte(value)), func(r signed.Record) {
 		w.trace("%s completes the write with tag %s", c.name, r.Tag)
 		written()

@@ -73,7 +73,7 @@ type world struct {
 func Run(cfg Config) Result {
 	w := &world{Result: Result{Config: cfg}, rng: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))} // "liars" in ASCII
 	w.history.numbers = map[value]uint64{}
-	sizes := []int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}
+	sizes := []int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas} // two histories in three use the small cluster
 	w.createCluster(sizes[w.rng.IntN(len(sizes))])
 
 	// Schedule the honest clients, the attacks, the restarts and perhaps a membership change.

@@ -253,8 +253,9 @@ func annotate(changes []Change, on *Document, g *guard) []Change {
 		if !placed || c.After != nil || on.Keyed {
 			continue
 		}
-		before := ""
-		if s.hint == len(s.order)-1 { // s.do has set hint to the entry's new position
+		before := "" // the ID of the preceding entry, or "" at the start
+		// s.do has set hint to the entry's new position. The last entry gets End instead of a predecessor (see Annotate).
+		if s.hint == len(s.order)-1 {
 			c.Index = End
 			continue
 		}

@@ -79,6 +79,7 @@ func add[S ~string | ~[]byte](h *hasher, s S) {
 		return
 	}
 	for len(s) > 0 {
+		// Fill the buffer, and then give back the bytes of a character that did not fit entirely.
 		n := copy(h.buf[h.n:], s)
 		for n < len(s) && n > 0 && !utf8.RuneStart(s[n]) {
 			n--

@@ -92,6 +92,7 @@ func (c *Change) appendJSON(b []byte) []byte {
 	b = appendQuoted(b, c.Kind.String())
 	b = append(b, ',')
 
+	// First comes the position or the link, and then the entry or its ID. An insertion and a move have both parts.
 	switch c.Kind {
 	case Insert, Move:
 		b = append(strconv.AppendInt(b, int64(c.Index), 10), ',')
@@ -150,7 +151,7 @@ func appendQuoted(b []byte, s string) []byte {
 		case c >= ' ' && c < utf8.RuneSelf:
 			b = append(b, c)
 		case c >= utf8.RuneSelf:
-			r, n := utf8.DecodeRuneInString(s[i:])
+			r, n := utf8.DecodeRuneInString(s[i:]) // turns an invalid byte into U+FFFD
 			b = utf8.AppendRune(b, r)
 			i += n
 			continue

@@ -34,7 +34,7 @@ func parse(b []byte, unlimited bool) (*Document, error) {
 		return nil, err
 	}
 	w := walker{b: b, unlimited: unlimited}
-	d := w.document(false)
+	d := w.document(false) // false: it is not the __base of another
 	return d, w.err
 }
 

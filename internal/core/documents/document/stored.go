@@ -93,7 +93,7 @@ func parseFrame(b []byte) (*frame, error) {
 func ParseStored(b []byte) (*Stored, error) {
 	f, err := parseFrame(b)
 	if err != nil {
-		return nil, refusal.RewordError(err)
+		return nil, refusal.RewordError(err) // companies store parseFrame's texts, so those are fixed, and reworded for display
 	}
 	s := &Stored{Document: f.Document, Forgotten: f.forgotten, history: f.history}
 	if len(f.ends) > 0 {
@@ -218,6 +218,7 @@ func findEdit(history []byte, id string) (report []byte, known bool, p historySu
 		before, beforeLen := binary.Uvarint(history[at:])
 		size, sizeLen := binary.Uvarint(history[at+max(beforeLen, 0):])
 		at += beforeLen + sizeLen
+		// Uvarint returns a length of 0 or less for a damaged number.
 		if beforeLen <= 0 || sizeLen <= 0 || size > uint64(len(history)-at) {
 			break
 		}

@@ -129,7 +129,7 @@ var tooDeep = fmt.Sprintf("an entry is nested more than %d levels deep; flatten 
 // shortName shortens a quoted member name for an error message.
 func shortName(name string) string {
 	if len(name) > MaxID {
-		return message.Quote(name[1:])
+		return message.Quote(name[1:]) // Quote cuts off the end, and adds quotes of its own
 	}
 	return name
 }

@@ -71,7 +71,9 @@ func (t *Tracker) Miss(page, maxWindow int) Plan {
 		Passed: (page - s.last) / s.stride,
 		Length: (page - s.first) / s.stride,
 	}
-	if !found || page != s.trigger { // nothing ahead of the program has been requested, so plan two windows
+	// After a fault on the trigger, the rest of the last window is still ahead of the program, so one more window is enough. A new
+	// scan, or one that has run past its last window, has nothing ahead. It gets two windows, with the trigger between them.
+	if !found || page != s.trigger {
 		p.First = page + s.stride
 		p.Count = 2 * s.window
 	}

@@ -109,7 +109,7 @@ const firstWriteDelay = 200 * time.Millisecond
 // handle passes a request to the register replica. It tries to record the cluster's first write beforehand, because until
 // then a snapshot may leave out unreachable registers. Registers need no leader, so the write proceeds in any case.
 func (s *Service) handle(m *message.Message, reply service.Reply) {
-	puts := m.Op == message.REGPUT || m.Op == message.REGPERMIT
+	puts := m.Op == message.REGPUT || m.Op == message.REGPERMIT // a write of a signed register asks for permits before it stores
 	userWrite := puts && m.Register().Space == message.UserSpace
 	// Only the first write of a user's register needs the record. If this replica already has one, reportUse takes care of it.
 	if !userWrite || !s.host.Directory().RegistersUnused() || s.replica.HasUserRegisters() {
@@ -164,6 +164,7 @@ func (s *Service) move() {
 		}
 		if err != nil && s.host.Context().Err() == nil {
 			s.host.Log().Warn("failed to move registers", "epoch", config.Epoch, "error", err)
+			// Waiting inside the task keeps the next ticks from starting another attempt at once.
 			select {
 			case <-time.After(moveRetryDelay):
 			case <-s.host.Context().Done():

@@ -90,6 +90,7 @@ func (s *salvager) lock(dir string) error {
 	for _, name := range []string{"lock", "join.lock"} {
 		l := flock.New(filepath.Join(dir, name), flock.SetFlag(os.O_RDONLY))
 		locked, err := l.TryRLock()
+		// A lock file that does not exist matches no case: nobody can hold it.
 		switch {
 		case errors.Is(err, fs.ErrPermission):
 			return message.Errorf(message.InvalidArgument, "cannot read data directory %s: permission denied; run this command as the user who ran the cluster", dir)

@@ -87,7 +87,7 @@ func (s *salvager) settleTables() error {
 		dropped := s.wasBeingDropped(*t)
 		for _, src := range s.companies[1:] {
 			p := src.placements[prefixOf(t)]
-			if s.committed[p.txn] {
+			if s.committed[p.txn] { // false if no move is prepared, because txn is then zero
 				p.record = p.next
 			}
 			if p.record != nil {
@@ -103,6 +103,7 @@ func (s *salvager) settleTables() error {
 			continue
 		}
 
+		// Settle may update t, so t.Reach must be called after it.
 		s.tables = append(s.tables, &table{
 			Settled: slots.Settle(t, prefixOf(t), records),
 			name:    t.Name,

@@ -138,7 +138,7 @@ func (s *salvager) reportPartial(src *source, c *state) {
 			known--
 		}
 		for _, txn := range all[known:] {
-			if known > 0 || !src.mayHaveForgotten() || other.unfinished[txn] {
+			if known > 0 || !src.mayHaveForgotten() || other.unfinished[txn] { // the three reasons above, in their order
 				partial[txn] = true
 			}
 		}
