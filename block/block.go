@@ -137,7 +137,7 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 
 	// A page or more needs a run of whole pages. A smaller footprint goes into a partly used page if it can, and otherwise
 	// to the start of the smallest free extent that has a whole page.
-	best, ok := bestFit(&s.byPages, footprint)
+	best, ok := bestFit(&s.byPages, footprint) // the result for a page or more
 	if footprint < message.PageSize {
 		best, ok = bestFit(&s.byEdges, footprint)
 		if !ok {
@@ -173,7 +173,7 @@ func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
 
 // TakeAvoiding is like Take, but if the best fit starts on a page boundary and avoid returns true for its address, it takes the
 // last whole pages of that free extent instead of the first. A company uses it to leave space after an allocation that may grow
-// in place.
+// in place. Such an allocation consists of whole pages, so only an address on a page boundary can be in its way.
 func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (message.Addr, bool) {
 	high := s.high
 	a, ok := s.Take(footprint)
@@ -288,7 +288,7 @@ func (s *Space) Give(x Extent) error {
 		return message.Errorf(message.AlreadyFree, "cannot free extent %s: it overlaps the free extent %s", x, after)
 	}
 
-	// Merge x with the free extents that touch it.
+	// Merge x with the free extents that touch it. A missing neighbor has the address 0, where x can begin but cannot end.
 	if before.Size > 0 && before.End() == x.Addr {
 		s.remove(before)
 		x = Extent{before.Addr, before.Size + x.Size}
@@ -344,6 +344,7 @@ func (s *Space) Opens(footprint uint64) uint64 {
 // Between returns the largest footprint that fits between existing allocations: the largest one below a page that Take can
 // allocate without using an entirely free page.
 func (s *Space) Between() uint64 {
+	// An edge can be a page or longer if it spans two partly used pages. But a footprint of that size needs whole pages.
 	e := fromSizeKey(s.byEdges.max())
 	return min(e.Size, message.PageSize-message.Alignment)
 }

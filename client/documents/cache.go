@@ -27,6 +27,8 @@ import (
 //	1, 2 (checkRev)      a Swap or an Abandon that found the marker or the document changed; nothing is decided yet
 //	3 (checkAbandoned)   an Abandon, so the write is refused for good
 //
+// While nothing is decided, the caller sends another CHANGE. That takes the next request number, to which the same rule applies.
+//
 // The reason for a refusal is stored separately, in the directory (RecordRefusal).
 
 // CachedDocument is a document in a namespace with a custom pager, as the broker and the pager's pushes see it: they change it

@@ -33,7 +33,8 @@ func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Valu
 	// conflict with the pager's answer, which stores the document.
 	plain := scope.Without(ctx)
 
-	// This is a loop because the pager can evict the document between its answer and the next read.
+	// This is a loop because the pager can evict the document between its answer and the next read. A read of a snapshot does
+	// not ask the pager, which could only add the document to the present state.
 	pagerMayHaveIt := x.Pager.IsCustom() && kv.SnapshotOf(ctx) == nil
 	for pagerMayHaveIt {
 		value, stored, err := load(plain, dc.store, x)
@@ -51,7 +52,7 @@ func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Valu
 		if err != nil && message.CodeOf(err) != message.Stale { // Stale: the namespace no longer has a custom pager
 			return value, nil, err
 		}
-		pagerMayHaveIt = reply.Exists
+		pagerMayHaveIt = reply.Exists // Ask returns a reply even with an error
 	}
 	return load(ctx, dc.store, x)
 }

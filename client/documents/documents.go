@@ -213,7 +213,8 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 		return e, nil
 	}
 
-	// Write it, if the document is still at the version that was read.
+	// Write it, if the document is still at the version that was read. Even a put without a condition needs that one, because
+	// value was derived from that version. put repeats the attempt if it fails.
 	switch {
 	case st.InTx(ctx): // the transaction already checks that
 		ifVersion = kv.AnyVersion
@@ -234,7 +235,8 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 		return e, err
 	}
 
-	// A version that is not newer than the one that was read belongs to an earlier attempt.
+	// A version that is not newer than the one that was read belongs to an earlier attempt. If it is the very version that was
+	// read, then old is what that attempt has stored.
 	if mayRepeat && existed && e.Rev <= current.Version {
 		e.Repeated = true
 		if e.Rev == current.Version {
@@ -395,7 +397,7 @@ func (dc *DocumentClient) drop(ctx context.Context, x *location, ifVersion uint6
 		if !exists(current) {
 			return x.missingError()
 		}
-		if conditional && (current.Version != ifVersion || current.Pending) {
+		if conditional && (current.Version != ifVersion || current.Pending) { // a pending value matches no version
 			return x.conflictError(current.Version, ifVersion)
 		}
 

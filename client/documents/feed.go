@@ -107,7 +107,7 @@ func newChangeFeed(st *kv.Store, cfg Config) *changeFeed {
 func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces map[string]string) {
 	cf.mu.Lock()
 	defer cf.mu.Unlock()
-	if len(cf.watchers) == 0 {
+	if len(cf.watchers) == 0 { // unsubscribe leaves the fingerprints behind, and no watch is bound to them any more
 		clear(cf.namespaces)
 	}
 	for name, fingerprint := range namespaces {
@@ -361,7 +361,8 @@ func (p *poller) read(all []*watch.Copy) {
 		individually, err = p.readBatch(all, got, index)
 	}
 
-	// Back off after a failure or an outdated reply. A document that has moved is read from its new company at once.
+	// Back off after a failure or an outdated reply (see neededIndex). A document that has moved is read from its new company at
+	// once.
 	var moved movedError
 	hasMoved := errors.As(err, &moved)
 	if !hasMoved && (err != nil || slices.Max(index) < needed) {
@@ -373,7 +374,7 @@ func (p *poller) read(all []*watch.Copy) {
 		for i, c := range all {
 			// The first matching case applies. A move is reported only if all has a single document.
 			switch {
-			case c.Company != p.id: // the document has moved to another feed
+			case c.Company != p.id: // the Board has moved the document to another feed meanwhile, whose poller reads it
 			case moved.to != 0: // only readOne reports a move
 				b.Moved(c, moved.to|(p.id&liveFeedFlag)) // the same kind of feed in the new company
 				p.feed.startPollers()
@@ -475,7 +476,7 @@ func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message,
 	m.Size = size
 	for i := range items {
 		m.Data = p.feed.store.AppendRouted(m.Data, companyOf(p.id), &items[i])
-		if len(m.Data) > message.MaxData-2*message.MaxKey { // the rest goes into a later request
+		if len(m.Data) > message.MaxData-2*message.MaxKey { // another item might not fit, so the rest goes into a later request
 			break
 		}
 	}
@@ -550,7 +551,8 @@ func (cf *changeFeed) rebindNamespaces() {
 		case err == nil && namespaceFingerprint(schema) != fingerprint:
 			changed = append(changed, name)
 			cf.namespaces[name] = namespaceFingerprint(schema)
-		case err != nil && cf.custom.sessions[name] != nil: // a namespace with a custom pager was removed
+		// A removed namespace gives its watches no new location. But if it had a custom pager, the broker's session must end.
+		case err != nil && cf.custom.sessions[name] != nil:
 			changed = append(changed, name)
 			cf.namespaces[name] = "" // a restore may bring the same fingerprint back
 		}

@@ -57,7 +57,8 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		return message.Table{}, err
 	}
 
-	// Step 1 comes before the change of the directory, so that the request can be repeated after a failure.
+	// Step 1 comes before the change of the directory, so that the request can be repeated after a failure. In a transaction,
+	// MakeTable below refuses the request, so the markers must be left alone.
 	before := st.Directory()
 	if !slots.HasMarkers(&p) && !st.InTx(ctx) {
 		if err := changeMarkers(ctx, st, name, ifMarked, st.ClearReadOnly); err != nil {

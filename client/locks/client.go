@@ -122,6 +122,7 @@ func Close(lc LockClient) {
 	held := slices.Collect(maps.Keys(s.handles))
 	s.mu.Unlock()
 
+	// limitClose cancels s.ctx if the work below takes too long. If the work ends first, the deferred cancel stops limitClose.
 	var limiter sync.WaitGroup
 	limiter.Go(s.limitClose)
 	defer limiter.Wait()

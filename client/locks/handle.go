@@ -66,7 +66,7 @@ func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, 
 		return nil, err
 	}
 
-	h := &Handle{client: lc, name: name, token: got.Token, ttl: got.Left}
+	h := &Handle{client: lc, name: name, token: got.Token, ttl: got.Left} // AcquireLock reports the whole TTL in Left
 
 	// If the reply was slow, as during an election, much of the TTL has passed. Renew the lock before it is used.
 	sent += got.Waited // when the successful request was sent, after the wait for the lock

@@ -130,8 +130,8 @@ func (lc LockClient) checkToken(ctx context.Context, name string, token uint64) 
 func millis(d time.Duration) uint64 { return uint64((d + time.Millisecond - 1) / time.Millisecond) }
 
 var defaultHolder = sync.OnceValue(func() string {
-	host, _ := os.Hostname() // the process ID alone still helps
-	return fmt.Sprintf("%.200s:%d", host, os.Getpid())
+	host, _ := os.Hostname()                           // the process ID alone still helps
+	return fmt.Sprintf("%.200s:%d", host, os.Getpid()) // the host is cut short, so that the result fits into MaxName
 })
 
 // schema is the system table of the locks. A table's keys are spread over the companies 1 to Companies-1, so all locks are in

@@ -159,7 +159,7 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 		case <-changed:
 			// Try again even if the lock has only passed to another holder. A distant client may never see a busy lock free, so
 			// it has to queue at the leader again.
-			a.sawFree = !q.changes.Held()
+			a.sawFree = !q.changes.Held() // if so, the next request goes ahead of those that the leader has queued
 			q.blocked = false
 		case token := <-w.granted: // checkHolder has found that another attempt at this request holds the lock
 			return a.won(token, a.begin), nil
@@ -224,7 +224,7 @@ func (a *acquisition) checkHolder(ctx context.Context, q *queue) {
 	if err != nil || r.Token == 0 { // an error shows again in the next attempt
 		return
 	}
-	if r.request != a.request {
+	if r.request != a.request { // the caller's own request is not another holder
 		a.announce(r.Info)
 	}
 

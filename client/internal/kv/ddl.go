@@ -276,7 +276,7 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 		return err
 	}
 
-	// The range has all key spaces of the table except the first, which holds the marker.
+	// The range has all key spaces of the table except the first, which holds the marker. No key space has the number MaxUint8.
 	allKeys := Range{From: append([]byte(s.Prefix), SpaceKeys), Before: append([]byte(s.Prefix), math.MaxUint8)}
 	if st.Directory().Format() >= message.DropKeysFormat {
 		return st.deleteRange(ctx, c, s, allKeys, p)

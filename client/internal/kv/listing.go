@@ -66,7 +66,8 @@ func (st *Store) ListRange(ctx context.Context, s *Schema, r Range, o ListOption
 	err = st.Covering(ctx, s, func(s *Schema) (err error) {
 		page, err = st.listCovered(ctx, s, r, o)
 		if o.Partial && message.CodeOf(err) == message.Unavailable && !scope.Active(ctx) {
-			// Read again without the companies that the listing knows to be down.
+			// Read again without the companies that the listing knows to be down. A transaction or a snapshot (an active scope)
+			// never gets such an incomplete page.
 			up := slices.DeleteFunc(s.CompanyIDs(), listing.From(ctx).Skip)
 			if len(up) < len(s.CompanyIDs()) {
 				page, _, err = st.merge(ctx, s, up, r, o)
@@ -183,7 +184,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 	for i, c := range companies {
 		// Each lock is a transaction of its own, because a company cannot be the home (coordinator) of one that it has prepared.
 		locks[c] = st.NewTxn()
-		homes[c] = companies[(i+1)%len(companies)]
+		homes[c] = companies[(i+1)%len(companies)] // any other company will do
 	}
 
 	// Lock the range. A check that covers zero keys always holds, but preparing it locks the whole range.

@@ -223,7 +223,7 @@ func (st *Store) swapMarker(
 		return err == nil, err
 	}
 	// The version has changed, or a prepared transaction has checked the marker and so locks it.
-	if !wait.Sleep(ctx, rand.N(conflictBackoff)) {
+	if !wait.Sleep(ctx, rand.N(conflictBackoff)) { // ctx has ended, so return the conflict, which ends the caller's loop
 		return false, err
 	}
 	return false, nil

@@ -20,7 +20,7 @@ func (r Redirects) Unwrap() error { return r[0].Err() }
 // RefusalOf returns the error of company c's reply to its part of a transaction.
 func RefusalOf(c message.CompanyID, a *message.Message) error {
 	if slots.IsRedirect(a) {
-		a.Company = c
+		a.Company = c // Reroute finds the refused items by this field
 		return Redirects{a}
 	}
 	return a.Err()
@@ -29,7 +29,7 @@ func RefusalOf(c message.CompanyID, a *message.Message) error {
 // RedirectsOf returns the redirects that err consists of, or nil.
 func RedirectsOf(err error) Redirects {
 	if err == nil {
-		return nil // without the allocation below
+		return nil // the common case; r below would be allocated on the heap
 	}
 	var r Redirects
 	errors.As(err, &r)
@@ -87,7 +87,7 @@ func (st *Store) reassign(log TxLog, from message.CompanyID, owners map[string]m
 	// Assign the moved keys to their new owners, and note which companies have marker checks.
 	for i := range log.Len() {
 		c, x := log.At(i)
-		if c == 0 || len(x.Key) < message.TableID { // not a key of a table
+		if c == 0 || len(x.Key) < message.TableID { // the item concerns memory (company 0), or its key belongs to no table
 			continue
 		}
 		p := tablePart{company: c, table: string(x.Key[:message.TableID])}

@@ -91,7 +91,7 @@ func (s *Schema) CompanyOf(stored []byte) message.CompanyID {
 // CompanyIDs returns the companies that may have keys of the table. See [Store.Covering].
 func (s *Schema) CompanyIDs() []message.CompanyID {
 	all := make([]message.CompanyID, 0, s.Reach())
-	for c := 1; c < s.Reach(); c++ {
+	for c := 1; c < s.Reach(); c++ { // the reach also counts company 0, the directory, which has no keys
 		all = append(all, message.CompanyID(c))
 	}
 	return all

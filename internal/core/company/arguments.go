@@ -109,7 +109,7 @@ func wrong(format string, args ...any) *Result {
 
 // checkAllocation refuses an allocation that is larger than a window or has an invalid acks setting.
 func checkAllocation(m *message.Message) *Result {
-	if !m.Acks().Valid() {
+	if !m.Acks().Valid() { // the setting is in m.Length
 		return wrong("an allocation whose changes are acknowledged in way %d; %d is the majority, %d all owners, 0 what the cluster is set to",
 			m.Length, message.AcksMajority, message.AcksAll)
 	}
@@ -140,7 +140,7 @@ func (f Config) checkLease(m *message.Message) *Result {
 			m.Address, m.Final, m.Value)
 	case m.Length > message.MaxLease:
 		return wrong("a lease of %d ms at %s; at most %d are possible", m.Length, m.Address, message.MaxLease)
-	case m.Flags&(message.Exclusive|message.WriteBack) == message.WriteBack:
+	case m.Flags&(message.Exclusive|message.WriteBack) == message.WriteBack: // WriteBack without Exclusive
 		return wrong("a lease at %s to read with write-back; ask for one to write", m.Address)
 	}
 	return f.checkAddress(m)

@@ -146,8 +146,9 @@ func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 // evict removes a client and its replies. From format 7 on, it records the eviction so that late retries can be refused.
 func (s *clients) evict(e *list.Element, clock uint64) {
 	c := s.lru.Remove(e).(*client)
-	// A sender from before format 7 states no Attempt. If it has never acknowledged a reply (low is still 1), it may be using an
-	// idempotency key and retry much later, so its client ID gets the tombstone: EVICTED6.
+	// A sender from before format 7 states no Attempt. If it has never acknowledged a reply (low is still 1, the first sequence
+	// number), it may be using an idempotency key and retry much later. So its client ID gets the tombstone, which refuses that
+	// retry (EVICTED6 in package evicted).
 	if s.byClient && c.attempt == (message.Attempt{}) && c.w.low == 1 {
 		c.attempt = evicted.OfClient(c.id)
 	}

@@ -44,7 +44,7 @@ func hasTTL(items []message.Item) bool {
 func setDeadlines(items []message.Item, now uint64) {
 	for i := range items {
 		if x := &items[i]; x.TTL != 0 {
-			start := min(now, message.LastDeadline)
+			start := min(now, message.LastDeadline) // so that the sum below cannot overflow
 			x.Deadline = min(start+x.TTL, message.LastDeadline)
 		}
 	}
@@ -151,7 +151,7 @@ func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
 			continue
 		}
 		budget -= len(due)
-		if budget == 0 {
+		if budget == 0 { // overdueIn has stopped at its limit, so the range may have more overdue keys; a retry goes on
 			r := refuse(message.Busy, "company %s is removing expired keys that the transaction has read; nothing was changed; try again",
 				c.cfg.ID)
 			return &r
@@ -248,7 +248,7 @@ func (c *Company) ReadAt(m *message.Message, now uint64) *message.Message {
 		got.Live = false // Read put the deadline into Token, which the view also decodes as the flag Live
 		got.LeftMS = Deadline(a) - now
 		message.Set(a, got)
-	case m.Op == message.SCAN && c.NextDeadline() != 0:
+	case m.Op == message.SCAN && c.NextDeadline() != 0: // the time is needed only if some key has a deadline
 		page := a.ScanPage()
 		page.NowMS = now
 		message.Set(a, page)

@@ -88,7 +88,7 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 	changes = map[string]int{}
 	for i := len(items) - 1; i >= 0; i-- { // the last change of a key is the one that stays
 		x := &items[i]
-		if x.Kind == message.FreeBlock {
+		if x.Kind == message.FreeBlock { // a transaction can also free an allocation, which makes up for new values
 			g.values -= int64(block.Footprint(x.Size))
 		}
 		if x.Kind != message.SetKey && x.Kind != message.DropKey {
@@ -161,6 +161,7 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	case e.format >= message.LockReserveFormat && c.onlyCoordinates(items): // KEYS5
 		fits = unlimited
 	case grows && (exempt == nil || !exempt()): // KEYS1
+		// With tooManyKeys, the total may be zero or less, and the text then states the growth of the keys.
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
 	case e.format >= message.LargeTransactionsFormat && c.fitsReserve(arenaSize):
 		// The reserve still has space for one arena, so this is the change that may cross it (KEYS3). With their padding, the
@@ -251,7 +252,8 @@ func (c *Company) verifyKeyCosts() (err error) {
 		sum += keyCost(key)
 	}
 
-	// A prepared transaction is charged for the keys that it will set. p.places has one address for each value that needs space.
+	// A prepared transaction is charged for every key that it will set, even one that exists. p.places has one address for each
+	// value that needs space.
 	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		items, _ := message.ParseItems(p.data) // verifyChanges has checked them
 		_, changes := c.growthOf(items)

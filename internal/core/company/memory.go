@@ -149,8 +149,8 @@ func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 	// A prepared transaction that allocates a reserved block may have committed at its home already. The address would then be in
 	// an allocation, so the client is told to wait for that transaction instead.
 	if r, ok := c.recordContaining(a); ok && r.state == message.Reserved {
-		const change = false // only a transaction that changes the byte counts
-		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, change); refused != nil {
+		const writes = false // ask as a reader, which conflicts only with a transaction that changes the byte
+		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, writes); refused != nil {
 			return *refused
 		}
 	}
@@ -162,6 +162,7 @@ func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 			hint = "tables keep their values there; read and change them with kv"
 		}
 		if r.state == message.Allocated && r.live() {
+			// This is not an error. Errorf only formats the text.
 			hint = message.Errorf(message.Done, "the allocation before it is %s at %s", message.SizeText(r.size), c.addr(r.at)).Text
 		}
 		return false

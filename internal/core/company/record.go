@@ -157,7 +157,7 @@ func (c *Company) removeRecord(r record) {
 	c.tags.End(r.at)
 
 	n := c.backed(r)
-	if !plantedDirty {
+	if !plantedDirty { // an injected bug skips the zeroing that COMPANY3 requires
 		c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(n))
 	}
 

@@ -66,7 +66,7 @@ func newSumTree(
 	if _, err := writeState(meteredHash{h, meter}); err != nil {
 		return nil, err
 	}
-	h.Sum(t.state[:0])
+	h.Sum(t.state[:0]) // Sum appends to the empty slice, and so fills the array
 
 	// Hash each page, and group the pages into parts.
 	var number [8]byte

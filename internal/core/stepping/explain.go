@@ -67,16 +67,17 @@ func ExplainTimeout(before, after Replica) Step {
 func Explain(m raftlog.Message, before, after Replica) Step {
 	c := newChange(before, after)
 	text := c.handled(m)
-	// If the message made the replica a follower in a newer term, say that first.
+	// If the message made the replica a follower in a newer term, say that first. For a candidate or a leader, text already
+	// names the new term.
 	if after.Term > before.Term && after.Role != raftlog.Candidate && after.Role != raftlog.Leader {
 		moved := "moves to " + term(after.Term)
 		if before.Role == raftlog.Leader {
 			moved = "steps down and " + moved
 		}
 		switch trace.Kind(m.Kind) {
-		case trace.Vote, trace.Append, trace.Heartbeat, trace.Snapshot:
+		case trace.Vote, trace.Append, trace.Heartbeat, trace.Snapshot: // a request, which the replica has also handled
 			text = moved + ", and " + text
-		default:
+		default: // a reply, whose term was its only effect
 			text = moved + " as a follower, because " + trace.Name(m.From) + " has reached that term"
 		}
 	}
@@ -110,7 +111,7 @@ func (c change) handled(m raftlog.Message) string {
 	case trace.Ack, trace.HeartbeatAck:
 		return c.acknowledged(m)
 	case trace.Heartbeat:
-		if c.after.Role == raftlog.Learner {
+		if c.after.Role == raftlog.Learner { // a learner starts no elections, so its timer is of no interest
 			return "follows " + trace.Name(m.From) + c.learned()
 		}
 		return "restarts its election timer" + c.learned()

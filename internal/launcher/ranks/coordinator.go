@@ -160,7 +160,8 @@ func Run(ctx context.Context, job Job) *Failure {
 			return c.result()
 		}
 
-		// If the job is ending because of a recent signal, limit the wait for its output.
+		// If the job is ending because of a recent signal, limit the wait for its output. The limit leaves the supervisors time
+		// to kill their ranks. Without such a signal, Run waits as long as the output's reader takes.
 		if c.ending && flushTimeout == nil && time.Since(c.interrupted) < grace {
 			flushTimeout = time.After(2 * grace)
 		}
@@ -270,7 +271,7 @@ func (c *coordinator) handleFinished(e event) {
 		}
 	}
 
-	// In the frame finished, N is 1 if the rank needed SIGKILL.
+	// In the frame finished, N is 1 if the rank needed SIGKILL. The event of a lost link has an empty frame.
 	r.finished = true
 	if neededKill := e.N != 0; neededKill {
 		c.killed = append(c.killed, strconv.Itoa(r.number))
@@ -523,7 +524,8 @@ func (c *coordinator) attend(r *rank) {
 	term.Stop()
 	kill.Stop()
 
-	// A supervisor that exits in an orderly way has ended its descendants. After a crash, this process has adopted them.
+	// A supervisor that exits in an orderly way, with 0 or statusFailed, has ended its descendants. After a crash of a local one,
+	// this process has adopted them.
 	code := r.cmd.ProcessState.ExitCode()
 	crashed := code != 0 && code != statusFailed
 	if r.host == "" && crashed {

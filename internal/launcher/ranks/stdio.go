@@ -93,6 +93,7 @@ func (s *source) add(data []byte) {
 	}
 
 	s.pending = append(s.pending, data...)
+	// If s still has the lock, the start of this long line has been written, and other ranks wait for the rest.
 	if s.locked || len(s.pending) > maxLine {
 		s.write(s.pending)
 		s.pending = s.pending[:0]
@@ -154,7 +155,7 @@ type input struct{}
 func (input) Read(b []byte) (int, error) {
 	for term.IsTerminal(stdin) {
 		_, err := platform.Readable(platform.Forever, stdin) // waits for input, without consuming it
-		if err != unix.EINTR && !terminalBusy() {
+		if err != unix.EINTR && !terminalBusy() {            // after EINTR, there may be no input yet
 			break
 		}
 		time.Sleep(100 * time.Millisecond)

@@ -116,7 +116,7 @@ func Supervise(ctx context.Context, resolve Resolver) error {
 	fmt.Println(greeting + version)
 	local := false
 	go s.run(os.Stdin, os.Stdout, func(f frame) { // ends with the process
-		if f.Spec != nil {
+		if f.Spec != nil { // only the first frame, prepare, has it
 			local = !f.Spec.Remote
 		}
 		// Ignore missed heartbeats on a local link, which needs none, and while the launcher is suspended, because it then sends
@@ -135,7 +135,7 @@ func Supervise(ctx context.Context, resolve Resolver) error {
 			s.end()
 		case <-children: // reap runs below
 		case <-s.deadline:
-			s.killed = !s.reported
+			s.killed = !s.reported // only the rank itself counts, and not descendants that have outlived it
 			s.tree.Kill()
 			s.reap()
 			s.finish()
@@ -243,7 +243,7 @@ func (s *supervisor) createHeap() string {
 // inherits all three streams from the launcher (Spec.Streams), or gets three pipes.
 func (s *supervisor) openStreams() (theirs, ours []*os.File, err error) {
 	for _, fd := range s.spec.Streams {
-		syscall.CloseOnExec(fd)
+		syscall.CloseOnExec(fd) // the rank is to get it only as a standard stream, and not also under this number
 		theirs = append(theirs, os.NewFile(uintptr(fd), "stream"))
 	}
 

@@ -147,7 +147,7 @@ func (b *Board) Paged(t *Task, rows []*Change, end string) {
 	}
 	w.early = nil
 	w.readUpTo = end
-	w.due = len(w.keys)
+	w.due = len(w.keys) // all that is queued now must be delivered before the next page, or before Ready
 	if end >= w.Range.Before {
 		w.phase = following
 		w.comparing = false
@@ -195,5 +195,5 @@ func (b *Board) Resumed(t *Task, complete bool) {
 		return
 	}
 	w.phase = following
-	w.due = len(w.keys)
+	w.due = len(w.keys) // the replayed changes must be delivered before Ready
 }

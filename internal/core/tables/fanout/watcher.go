@@ -165,11 +165,12 @@ func (b *Board) discard(w *Watcher) {
 // consumer has, nor has a position to resume at.
 func (b *Board) restart(w *Watcher) {
 	b.discard(w)
+	// An empty known says that the consumer has no keys, so there is nothing to compare. A nil one says that its keys are unknown.
 	w.comparing = len(w.known) > 0
 	if w.known == nil && w.resume == nil {
 		w.oweReset = true
 		w.oweReady = true
-		w.known = map[string]uint64{}
+		w.known = map[string]uint64{} // after the Reset, the consumer has no keys
 	}
 	w.Wake()
 }
@@ -229,7 +230,8 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		case w.oweReset:
 			w.oweReset = false
 			return Event{Kind: Reset}, true
-		case w.partial != nil, w.phase == replaying: // a task must finish first
+		// A task must finish first. During a replay, a newer state may still replace a queued one (see Replayed).
+		case w.partial != nil, w.phase == replaying:
 			return Event{}, false
 		case w.loaded != nil:
 			c = w.loaded

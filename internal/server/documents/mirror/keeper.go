@@ -88,7 +88,8 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 
 		var next *client.Document
 		after, next = step(x, storedHash, d, s, time.Now().UnixMilli())
-		if len(note) == 0 && next == nil && after.Unsent() == 0 { // a watch on a document that does not exist stores nothing
+		// A watch on a document that does not exist stores nothing: there was no note, and there is no document or edit to keep.
+		if len(note) == 0 && next == nil && after.Unsent() == 0 {
 			return nil, nil, false, nil
 		}
 		return next, appendNote(next, after), after.Unsent() > 0, nil
@@ -112,7 +113,8 @@ func step(
 	// To save space, the note omits the bodies of the entries that the document has. Fill puts them back, and Strip below removes
 	// them again. If a user has since changed or removed an entry, its former body cannot be put back, and stays missing.
 	x = x.Fill(orEmpty(d))
-	// Shown is the document as the copy has it: the remote state with the pending local edits applied.
+	// Shown is the document as the copy has it: the remote state with the pending local edits applied. The hash may miss a change
+	// of the document's links, so sameLinks compares those.
 	edited := hashOf(d) != storedHash || (d != nil && !sameLinks(x.Shown(), d))
 	if edited {
 		x = x.Do(localEdit(x, d, now))
@@ -128,7 +130,8 @@ func step(
 	case !x.Whole():
 		x = x.Do(&offline.Step{Kind: offline.Reset})
 		next = d
-	case d != nil && document.Hash(next) == document.Hash(d) && sameLinks(next, d): // nothing has changed
+	// Nothing has changed. Return d itself, which tells heap.Mirror not to write the document.
+	case d != nil && document.Hash(next) == document.Hash(d) && sameLinks(next, d):
 		next = d
 	}
 	return x.Strip(orEmpty(next)), next

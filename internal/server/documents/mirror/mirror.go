@@ -80,7 +80,7 @@ func run(ctx context.Context, cfg *Config) error {
 			}
 		}
 
-		if all { // any key may have changed, so check every document that has a note
+		if all { // any key may have changed, so check every document of this company
 			state, err := loadState(ctx, cfg)
 			if err != nil {
 				return err
@@ -104,7 +104,8 @@ func run(ctx context.Context, cfg *Config) error {
 	}
 }
 
-// loadState reads the company's notes, which this or an earlier leader has stored, in the form that copy.OpenIn takes.
+// loadState reads the company's notes, which this or an earlier leader has stored, in the form that copy.OpenIn takes. A document
+// without a note is included too, with an empty replication state.
 func loadState(ctx context.Context, cfg *Config) (state copy.Kept, err error) {
 	ns := cfg.Table.Name
 	notes, err := cfg.Heap.Mirrored(ctx, ns, cfg.Company)
@@ -178,8 +179,8 @@ func logEvent(ctx context.Context, cfg *Config, e *copy.Event) {
 			"document", e.Name,
 			"met", len(e.Loss.Met), // entries that both sides had changed
 			"dropped", len(e.Loss.Dropped), // local edits of entries that were removed remotely
-			"gone", e.Loss.Gone != nil,
-			"stays", e.Loss.Stays != nil)
+			"gone", e.Loss.Gone != nil, // the remote side has removed the document
+			"stays", e.Loss.Stays != nil) // a local removal failed, because the remote side had changed the document
 		if err := recordConflict(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
 			log.Warn("cannot save the record of conflicting edits",
 				"document", e.Name, "loss", string(message.JSON(&e.Loss)), "error", err)
@@ -194,6 +195,8 @@ type upstream struct {
 	local, remote string // the names of the namespaces, each followed by a slash
 }
 
+// newUpstream returns the remote side that the namespace's pager names. For the pager sim, that is another namespace of this
+// cluster, behind a simulated slow and lossy link.
 func newUpstream(cfg *Config) (*upstream, error) {
 	local := cfg.Table.Name
 	if cfg.Table.Pager.Kind == "sim" {
@@ -215,7 +218,7 @@ func newUpstream(cfg *Config) (*upstream, error) {
 	for i, u := range nodes {
 		urls[i] = u.Scheme + "://" + u.Host
 	}
-	w := copy.HTTP(urls, "")
+	w := copy.HTTP(urls, "") // no common token: restrictedClient gives each host its own (MIRROR5)
 	w.Client = restrictedClient(tokens, cfg.Dial)
 	return &upstream{Upstream: w, cfg: cfg, local: local + "/", remote: cmp.Or(r.Namespace, local) + "/"}, nil
 }

@@ -66,7 +66,7 @@ func newBroker(ctx context.Context, c cluster) *broker {
 	return b
 }
 
-// steps maps each step of a PAGER request to its handler.
+// steps maps each step of a PAGER request to its handler. PagerLocate is missing, because server.handle answers it by itself.
 var steps = map[uint64]func(*namespace, *paging.Request) (paging.Reply, error){
 	message.PagerRead:   (*namespace).submitRead,
 	message.PagerWatch:  (*namespace).updateSession,
@@ -160,7 +160,7 @@ func (b *broker) monitor(n *namespace) {
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.namespaces[n.name] == n {
+	if b.namespaces[n.name] == n { // a request may already have replaced n with a new state
 		delete(b.namespaces, n.name)
 	}
 }

@@ -164,6 +164,7 @@ func (n *namespace) poll(q *paging.Request) (paging.Reply, error) {
 
 	after, known := n.seqOf(q.Cursor)
 	r := paging.Reply{Reset: !known && q.Cursor != ""} // the cursor is from another broker
+	// Wait only if there is nothing to report. A Reset is reported at once, because the pager must then send q.Add.
 	hasNewCalls := len(n.calls) > 0 && n.calls[len(n.calls)-1].seq > after
 	if !r.Reset && q.Wait > 0 && !hasNewCalls {
 		n.await(n.posted, min(q.Wait, paging.MaxWait))

@@ -139,7 +139,8 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 				parent.fault = err
 			}
 		}()
-		if fresh || (j.pending() && !j.isWrite()) { // a write that is already queued cannot be refused
+		// A write that is already queued will run anyway, so it must not get a refusal, which says that nothing was changed.
+		if fresh || (j.pending() && !j.isWrite()) {
 			if err := parent.checkNesting(n.documents[key.document]); err != nil {
 				return paging.Reply{}, err
 			}
@@ -221,7 +222,7 @@ func (n *namespace) runJob(d *docState) {
 		n.finished[0] = nil
 		n.finished = n.finished[1:]
 		n.finishedBytes -= resultBytes + len(old.reply.Body)
-		if n.jobs[old.key] == old {
+		if n.jobs[old.key] == old { // a newer job may have taken over the key
 			delete(n.jobs, old.key)
 		}
 	}

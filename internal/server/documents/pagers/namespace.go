@@ -64,7 +64,7 @@ func newNamespace(ctx context.Context, c cluster, g *waitGraph, t *message.Table
 		mu:      &g.mu,
 		name:    t.Name,
 		table:   t.ID,
-		epoch:   fmt.Sprintf("%012x", rand.Uint64()>>16),
+		epoch:   fmt.Sprintf("%012x", rand.Uint64()>>16), // 48 random bits
 		used:    time.Now(),
 		options: string(t.Pager.Options),
 	}
@@ -124,7 +124,7 @@ func (n *namespace) tick() {
 func (n *namespace) readLock() (uint64, error) {
 	ctx, cancel := wait.Within(n.ctx, clusterTimeout)
 	defer cancel()
-	asked := time.Now()
+	asked := time.Now() // the lock may have been read this early, so a slow reply must not count toward takeoverGrace
 	token, holder, err := n.cluster.Holder(ctx, n.name)
 	if err != nil {
 		return 0, n.interrupted(err)
@@ -139,7 +139,7 @@ func (n *namespace) readLock() (uint64, error) {
 		p.seen = time.Now()
 		p.away = false
 		n.reloadAll()
-	case token != 0: // the same pager still has it
+	case token != 0: // the same pager still has it, or this reply is older than one that showed its successor
 		p.seen = time.Now()
 	case !p.away && asked.Sub(p.seen) > takeoverGrace: // the lock is free, and no standby has taken over in time
 		p.away = true
@@ -170,7 +170,7 @@ func (n *namespace) verify(token uint64) error {
 	return err
 }
 
-// findPager reads the lock unless a pager is known to be serving, because one may just have started.
+// findPager reads the lock, because a pager may just have started or stopped. It skips that if the lock was recently found held.
 func (n *namespace) findPager() (err error) {
 	n.mu.Lock()
 	known := n.pager.serving() && time.Since(n.pager.seen) < paging.MaxWait

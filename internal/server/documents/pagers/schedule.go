@@ -90,7 +90,8 @@ func (n *namespace) schedule(d *docState) {
 		queue = &n.withJobs
 	case n.notification(d) != "":
 		queue = &n.others
-	case len(d.watchers) == 0 && !(d.notified && n.pager.serving()): // nobody watches it, and no Unwatch call is owed
+	// Forget a document that nobody watches, unless an Unwatch call is still owed. None is owed to a pager that has gone.
+	case len(d.watchers) == 0 && !(d.notified && n.pager.serving()):
 		delete(n.documents, d.id)
 		delete(n.retries, d)
 	}
@@ -143,7 +144,8 @@ func (n *namespace) start(d *docState) {
 	n.cluster.Go(func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		// A notification that is due comes before the jobs, whichever queue d was in.
+		// A notification that is due comes before the jobs, whichever queue d was in. There may be neither, if its watchers
+		// have changed since it was queued.
 		if kind := n.notification(d); kind != "" {
 			n.notify(d, kind)
 		} else if len(d.jobs) > 0 {

@@ -72,7 +72,7 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 			"PAGER requires company %s and a step below %d", message.LockCompany, len(s.admitted))))
 		return
 	}
-	r := s.host.Route(m, reply)
+	r := s.host.Route(m, reply) // this node's replica of the company; if it is nil, Route has dealt with m
 	if r == nil {
 		return
 	}
@@ -145,13 +145,13 @@ type nodeCluster struct{ service.Host }
 func (c nodeCluster) Table(name string) *message.Table { return c.Directory().Table(name) }
 
 func (c nodeCluster) RefreshTables(ctx context.Context) error {
-	_, err := c.Heap().Decided(ctx)
+	_, err := c.Heap().Decided(ctx) // reads the current directory, which also updates the cached one
 	return err
 }
 
 func (c nodeCluster) Holder(ctx context.Context, namespace string) (uint64, string, error) {
 	l, err := c.Heap().GetLock(ctx, message.PagerLock(namespace))
-	if message.CodeOf(err) == message.Missing {
+	if message.CodeOf(err) == message.Missing { // the lock is free, and l.Token is 0
 		err = nil
 	}
 	return l.Token, l.Holder, err

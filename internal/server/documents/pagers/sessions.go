@@ -174,7 +174,7 @@ func (n *namespace) apply(s *session, q *paging.Request) {
 		if n.pager.away { // no pager is running
 			d.setState(unavailable)
 		}
-		s.report(d)
+		s.report(d) // a new watcher needs the present state, but setState reports only changes
 		n.schedule(d)
 	}
 }
@@ -184,7 +184,7 @@ func (n *namespace) unwatch(s *session, id string) {
 		delete(s.documents, id)
 		delete(s.news, id)
 		delete(d.watchers, s)
-		if len(d.watchers) == 0 {
+		if len(d.watchers) == 0 { // its Unwatch call need not wait for the backoff of a failed Watch call
 			delete(n.retries, d)
 		}
 		n.watches--
@@ -235,7 +235,7 @@ func (n *namespace) notify(d *docState, kind paging.Kind) {
 	generation := n.pager.generation // changes if the pager or its options change during the call
 	d.notified = true                // even a call that fails may have reached the pager
 	d.loaded = 0                     // until a Watch call succeeds
-	if kind == paging.Unwatch {
+	if kind == paging.Unwatch {      // the pager stops keeping the document up to date, so a new watcher must wait for a Watch call
 		d.setState(pending)
 	}
 
@@ -246,7 +246,7 @@ func (n *namespace) notify(d *docState, kind paging.Kind) {
 	case kind == paging.Unwatch && code != message.Timeout && code != message.Unavailable: // the pager has heard it
 		d.notified = false
 		d.failures = 0
-	case generation != n.pager.generation || n.pager.away: // the result is obsolete
+	case generation != n.pager.generation || n.pager.away: // obsolete: reloadAll or readLock has set the state meanwhile
 	case err == nil:
 		d.loaded = generation
 		d.failures = 0

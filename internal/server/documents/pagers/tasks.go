@@ -160,11 +160,11 @@ func (w *writeTask) explain(err error) error {
 // round reads the document, calls the pager and stores its answer. done is false if the document has changed while the pager
 // decided (PAGERS2).
 func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err error) {
-	ctx, cancel := wait.Within(ctx, 2*roundTimeout)
+	ctx, cancel := wait.Within(ctx, 2*roundTimeout) // twice, because w.read may first run a round of load
 	defer cancel()
 	q := w.request
 	// Unless this is known to be the first attempt, an earlier one may have been refused, and this one must then be too
-	// (PAGERS5).
+	// (PAGERS5). Only the first round has to look; w.accepted is set in all later ones.
 	if !q.First && !w.accepted {
 		why, found, err := w.document.RecordedRefusal(ctx)
 		if err != nil {
@@ -254,6 +254,7 @@ func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
 // Abandoning may show that an earlier attempt has succeeded, and refuse then returns success. That attempt may even have caused
 // the refusal, for example by changing the version that the write's condition requires.
 func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (paging.Reply, bool, error) {
+	// Once the pager has accepted the write, only its own rejection or another attempt's Abandon counts as a definite refusal.
 	if w.accepted && message.CodeOf(why) != message.Rejected && !errors.Is(why, documents.ErrAbandoned) {
 		// The pager may have applied the write, so explain turns this into a temporary error.
 		return paging.Reply{}, true, why
@@ -281,7 +282,8 @@ func (w *writeTask) abandon(ctx context.Context, why paging.Refusal) (paging.Rep
 	if w.refused {
 		return paging.Reply{Rev: why.Rev}, true, message.Errorf(why.Code, "%s", why.Text)
 	}
-	// An earlier attempt has stored the write, so report success.
+	// An earlier attempt has stored the write, so report success. rev is 0 if that attempt set no key, and the version that
+	// was read at the refusal then stands in for it.
 	now, err := w.document.Read(ctx)
 	return paging.Reply{Rev: cmp.Or(rev, why.Rev), Hash: paging.Hash(now.Data), Repeated: true}, true, err
 }

@@ -63,7 +63,7 @@ func isFailure(err error) bool {
 	return true
 }
 
-// checkSpace reports and returns an error if the Disk refuses a write of n bytes.
+// checkSpace reports and returns an error if the Disk refuses a write of n bytes. n is 0 for a new file, link or directory.
 func (f *filesystem) checkSpace(op, path string, n int) error {
 	if err := f.o.Disk.BeforeWrite(n); err != nil {
 		return f.report(op, path, &fs.PathError{Op: op, Path: path, Err: err})

@@ -123,6 +123,7 @@ func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 		return message.Allocation{}, false
 	}
 	s.handed.Add(1)
+	// The block does not span companies, so the address at which it is stored (Behind) is its own.
 	return message.Allocation{
 		Address: out.Address,
 		Size:    size,
@@ -239,7 +240,7 @@ func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
 	}
 
 	var given *prealloc.Given // nil unless the company grants the run
-	full := !ok               // there seems to be no space, which makes the pool wait longer before it asks again
+	full := !ok               // there is no space, or the company has refused; the pool then waits longer before it asks again
 	if ok {
 		m := s.newRequest(message.RUN)
 		message.Set(m, message.RunRequest{Session: s.session, BlockSize: ask.Size, Count: ask.Count})
@@ -319,6 +320,7 @@ func (s *Allocator) claimOrSettle(ctx context.Context, ask prealloc.Ask) {
 func (s *Allocator) DropStale(d *message.Directory) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A run's number is at least the first log index of the generation that granted it, so lower numbers are from before.
 	for i := range d.Companies {
 		if c := &d.Companies[i]; c.Restored > 0 { // the generation that the last restore started
 			s.stock.DropGeneration(c.ID, owner.FirstIndex(c.Restored))
@@ -347,19 +349,21 @@ func (s *Allocator) drain() {
 }
 
 // EndSession stops handing out blocks and returns the unused ones to their companies. If that fails, the node's next
-// process does it from the run file.
+// process does it from the run file. Without a usable file, the companies' leaders end the session by themselves (package node,
+// orphaned_runs.go). They lack the counts, so all blocks that were open then stay allocated (RUN5).
 func (s *Allocator) EndSession(ctx context.Context) {
 	s.mu.Lock()
 	rows := s.stock.End() // how many blocks of each run were handed out
 	nothingToSettle := s.file == nil || s.settled || s.settling
 	s.ended = true
-	s.settling = s.settling || !nothingToSettle
+	s.settling = s.settling || !nothingToSettle // this call takes on the work, unless it returns below
 	s.mu.Unlock()
 	if nothingToSettle {
 		return
 	}
 
-	// The run file supplies the companies that were asked for a run, including any whose reply was lost.
+	// The run file supplies the companies that were asked for a run, including any whose reply was lost. The counts come from
+	// the pool.
 	settled := false
 	record, err := readRunFile(s.host.Dir(), s.session, platform.BootID())
 	if err == nil { // otherwise the leaders settle the session
@@ -416,7 +420,7 @@ func (s *Allocator) recoverSessions() {
 		if err != nil {
 			s.host.Log().Warn("cannot determine which preallocated blocks were used before the restart; all that may be in use stay allocated",
 				"session", session, "why", err.Error())
-			_ = removeRunFile(s.host.Dir(), session) // the leaders settle the session
+			_ = removeRunFile(s.host.Dir(), session) // the leaders settle the session: see EndSession
 			continue
 		}
 		for !s.cfg.Admitted() || !s.trySettle(x) {

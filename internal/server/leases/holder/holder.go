@@ -112,6 +112,7 @@ func (h *Holder) Read(a message.Addr, txn message.Txn, p []byte) bool {
 
 var _ client.Local = (*Holder)(nil)
 
+// wakeUp wakes the background loop (run).
 func (h *Holder) wakeUp() {
 	wait.Signal(h.wake)
 }
@@ -316,7 +317,8 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	h.recordLost(lost)
 	h.wakeUp() // the background loop has a new expiry time to watch
 	h.broadcast()
-	if usable && h.stopping.Load() { // ReleaseAll has already listed the leases
+	// ReleaseAll may already have listed the leases without this one, so give it up here.
+	if usable && h.stopping.Load() {
 		h.recordLost(h.cache.Abandon(l))
 		usable = false
 	}
@@ -506,6 +508,7 @@ func (h *Holder) ReleaseAll(ctx context.Context) {
 	// At the end, remove every flushed lease from the file of possible losses (lossFile).
 	defer h.forgetFlushed(true)
 	all := h.cache.Held(h.clock.Now())
+
 	// Flush all dirty pages together. The leases still absorb writes meanwhile, so then stop the use of each one, and flush what
 	// has become dirty since.
 	h.flush(ctx, h.cache.FlushAll())

@@ -35,12 +35,12 @@ type losses struct {
 	mu sync.Mutex // guards what follows
 
 	// Writes that may still be lost.
-	dirty    []cache.Range              // the ranges of the leases that have absorbed writes, from buffer to forgetFlushed
+	dirty    []cache.Range              // the ranges of the leases that have absorbed writes, until forgetFlushed removes them
 	flushing map[*cache.DirtyRange]bool // the pieces in flight, which the cache forgets if their lease ends meanwhile
 
 	// Writes that have been lost. recordLost adds them to lost, and takeLost moves them to reported.
 	lost     []cache.Range // not yet reported to a client
-	saved    []cache.Range // what lossFile has now, so that saveLosses can skip an unnecessary write
+	saved    []cache.Range // what lossFile has now, dirty ranges included, so that saveLosses can skip an unnecessary write
 	bytes    uint64        // the total size that recordLost has added in this process; see lossesKnownLocked
 	reported []lossReport  // the latest replies that listed losses, for their retries; at most maxLostRanges
 }
@@ -116,9 +116,6 @@ func (h *Holder) saveLosses() bool {
 
 // buffer absorbs a write into the cache, but only once lossFile has the range of its lease. It returns NotBuffered if the write
 // must go through the log instead.
-//
-// If the write's address comes from a name, the lease must also be no newer than the lookup of that name, whose log index is
-// m.LookedUp. An allocation cannot be freed while its pages are leased, so the name then still refers to the same allocation.
 func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferResult {
 	l := &h.losses
 	l.mu.Lock()
@@ -130,6 +127,10 @@ func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferRes
 			return cache.NotBuffered
 		}
 	}
+
+	// If the write's address comes from a name, the lease must be no newer than the lookup of that name. An allocation cannot be
+	// freed while its pages are leased, so the name then still refers to the same allocation. m.LookedUp is the log index of the
+	// lookup, or the largest index if there is no name. The last argument is the clock with which the cache checks the lease.
 	return h.cache.BufferIfLeasedBy(m.LookedUp(), m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 }
 
@@ -173,8 +174,8 @@ func (h *Holder) recordLost(lost []cache.Range) {
 		h.losses.lost = append(h.losses.lost, x)
 		h.losses.bytes += x.Size
 	}
-	h.wakeUp()
-	h.broadcast()
+	h.wakeUp()    // the background loop updates lossFile
+	h.broadcast() // a SYNC or RELEASE may be waiting until the losses are known
 }
 
 // settled reports whether each absorbed write in a range has been flushed or recorded as lost. It has nothing to do with
@@ -223,7 +224,7 @@ func (h *Holder) takeLost(m *message.Message, asked cache.Range) (out []message.
 	}
 
 	l.lost = slices.DeleteFunc(rest, func(x cache.Range) bool { return x.Size == 0 })
-	if len(out) > 0 && m.Seq != 0 {
+	if len(out) > 0 && m.Seq != 0 { // without a sequence number, a retry cannot be recognized
 		forgotten := max(0, len(l.reported)+1-maxLostRanges)
 		l.reported = append(l.reported[forgotten:], lossReport{id, out})
 	}

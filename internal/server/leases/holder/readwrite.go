@@ -43,7 +43,7 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 	//
 	// The test for dirty bytes follows the copying: if nothing is dirty then, the copied bytes are in the log. Otherwise the read
 	// goes to the leader, which revokes the lease first.
-	maySeeDirty := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack
+	maySeeDirty := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack // without write-back, nothing is ever dirty
 	m.Flags &^= message.WriteBack
 	mustHideDirty := func() bool { return !maySeeDirty && h.cache.Unwritten(m.Address, m.Size) > 0 }
 	a := h.readCached(m)
@@ -58,7 +58,7 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 
 	// It is a miss. Fetch the whole pages (a fill), which is possible if one lease covers them and no write to them is in flight.
 	f, ok := h.cache.BeginFill(m.Address, m.Size)
-	if !ok || f.Size > message.MaxData {
+	if !ok || f.Size > message.MaxData { // rounded to whole pages, the range may no longer fit into one reply
 		h.readUncached(m, reply)
 		return
 	}
@@ -199,7 +199,7 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 		case writeNew:
 			mayAbsorb = true
 		}
-		m.Value = 0
+		m.Value = 0 // the session, like the flag below, was meant only for this node, and not for the company
 		reply = h.withSession(reply)
 	}
 
@@ -294,7 +294,7 @@ func (h *Holder) writeThrough(
 		if !answered {
 			return a
 		}
-		if l, held := h.cache.At(m.Address, h.clock.Now()); !held || l.Token <= token {
+		if l, held := h.cache.At(m.Address, h.clock.Now()); !held || l.Token <= token { // there is no newer lease
 			return a
 		}
 	}

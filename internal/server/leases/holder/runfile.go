@@ -82,7 +82,8 @@ func (x *runFile) recordHanded(o prealloc.Out) error {
 	return err
 }
 
-// encodeSlot writes the slot for r into b.
+// encodeSlot writes the slot for r into b: the number in 8 bytes, the company and the count in 4 each, 8 zeros, and the checksum.
+// The checksum is computed with the session in place of the zeros, so a slot is valid only in the file of its own session.
 func encodeSlot(b []byte, session uint64, r prealloc.Row) {
 	binary.LittleEndian.PutUint64(b, r.Number)
 	binary.LittleEndian.PutUint32(b[8:], uint32(r.Company))
