@@ -48,14 +48,14 @@ func (mc MapClient) Map(ctx context.Context, name string, size uint64) (message.
 
 // MapWith is [MapClient.Map]. If exclusive, it refuses a name that is taken, and the name may be empty.
 func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclusive bool) (m message.Mapped, err error) {
-	if err := scope.Refuse(ctx); err != nil {
+	if err := scope.Refuse(ctx); err != nil { // mappings are not available in a transaction or a snapshot
 		return message.Mapped{}, err
 	}
 	if size == 0 {
 		return m, message.Errorf(message.InvalidArgument, "cannot create a shared memory region of 0 bytes; the minimum size is 1 byte")
 	}
 
-	// An allocation that spans companies cannot be mapped.
+	// The allocation is made in one company, because one that spans companies cannot be mapped.
 	anonymous := name == "" && exclusive
 	x, err := mc.b.MallocInOneCompany(ctx, max(size, message.PageSize), name, anonymous)
 	created := err == nil
@@ -148,7 +148,7 @@ func (mc MapClient) AcceptLoss(ctx context.Context, a message.Addr) error {
 
 // mapStepIfMapped logs a step, and succeeds if the allocation is not mapped, because a mapping can end by itself at any time.
 func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step uint64) error {
-	if _, err := mc.b.Lookup(ctx, a); err != nil {
+	if _, err := mc.b.Lookup(ctx, a); err != nil { // an address without an allocation is still an error
 		return err
 	}
 	_, err := MapStep(ctx, mc, &message.Mapping{Address: a}, step, message.MapStep{})

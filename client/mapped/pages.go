@@ -51,8 +51,9 @@ func describePage(x *message.Mapping, name string, uses []message.PageUse, a mes
 		p.Rate += u.Rate
 		p.WaitUS = max(p.WaitUS, u.WaitUS)
 
-		// The reports are from different moments, so they may conflict. The first case that matches applies: a loss is taken over,
-		// a further shared copy is added, and otherwise the node with the newest version becomes the only holder.
+		// The reports are from different moments, so they may conflict. The first case that matches applies: a report of a loss
+		// marks the page as lost, a further shared copy adds a holder, and otherwise the node with the newest version becomes the
+		// only holder. A node that reports "absent" does not have the page.
 		newest := len(p.Holders) == 0 || u.Version > p.Version
 		switch {
 		case u.State == "lost":
@@ -90,7 +91,7 @@ func (mc MapClient) describePages(ctx context.Context, uses map[message.Addr][]m
 			return nil, err
 		}
 
-		containsPage := func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size }
+		containsPage := func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size } // wraps around if a is below x
 		if i := slices.IndexFunc(mappings[c], containsPage); i >= 0 {
 			x := mappings[c][i]
 			all = append(all, describePage(x, names[c][x.Address], u, a))

@@ -96,6 +96,7 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 			return nil, r.ctx.Err()
 		}
 
+		// After any failure, go on to the next node. One that was silent or busy first rejoins the queue at its end.
 		if errors.Is(err, rpc.ErrSilent) {
 			silent[n]++
 			if silent[n] < maxFetchAttempts { // it may have the only copy, and be only briefly partitioned
@@ -112,6 +113,7 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 			continue
 		}
 
+		// The reply has the chunks for a prefix of names. A malformed reply counts as a failure too.
 		got, err := image.ParsePieces(a.Data)
 		if err != nil || len(got) > len(names) {
 			continue

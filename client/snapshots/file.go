@@ -213,7 +213,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	if err == nil {
 		err = u.flush()
 	}
-	if err == nil && file.Record.Registers != nil {
+	if err == nil && file.Record.Registers != nil { // only the manifest, at the end of the file, tells whether it has registers
 		err = directory.CanSnapRegisters(d)
 	}
 	if err != nil {
@@ -228,6 +228,8 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 		f.Since = file.Base.String()
 	}
 
+	// Decide calls run, unless an earlier attempt under the same idempotency key has listed the snapshot. It then calls resume with
+	// the entry that was listed, and only the wait for the copies remains.
 	run := func(b Backend) (File, error) { return New(b).commitImport(ctx, u, file, f, progress) }
 	resume := func(b Backend, data []byte) (File, error) {
 		sc := New(b)
@@ -263,6 +265,7 @@ func (sc SnapshotClient) commitImport(
 	if err != nil {
 		return f, err
 	}
+	// Note whether the snapshot is listed already (findErr is nil). If so, the result describes that entry.
 	listed, findErr := message.FindSnapshot(d.Snapshots, f.ID)
 	if d.Format() < message.RelistFormat { // older formats cannot move a listed snapshot to the end
 		file = copyForEnd(d.Snapshots, file)
@@ -519,7 +522,7 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 
 	// The step timeout limits only the time in which too few owners answer, so it restarts whenever enough of them do.
 	step, endStep := wait.Step(ctx)
-	defer func() { endStep() }()
+	defer func() { endStep() }() // in a closure, because the loop replaces endStep
 
 	for {
 		d := sc.backend.Directory()

@@ -70,6 +70,7 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 
 	addresses, err := sc.backend.RegisterAddresses(ctx)
 	if err != nil || len(addresses) == 0 { // without an error, there are simply no registers to capture
+		// If the list has no quorum and no register is known to be written, the caller may go on without the registers.
 		c.unused = message.CodeOf(err) == message.Unavailable && len(addresses) == 0 && d.RegistersUnused()
 		return c, unreadable(err)
 	}

@@ -91,6 +91,7 @@ func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.Node
 		return []Status{}, err
 	}
 
+	// timeout applies to each call, and limited to the listing as a whole.
 	limited, cancel := rpc.WithTimeout(ctx, sc.backend, max(timeout, inventoryTimeout))
 	defer cancel()
 	inventory := sc.inventory(limited, d, timeout)
@@ -155,7 +156,7 @@ func summarize(d *message.Directory, s message.Snapshot, inventory [][]message.C
 
 	// The snapshot has as many copies as its least replicated part, and none if a part is missing.
 	if len(copiesOfPart) >= parts {
-		status.Copies = len(d.Nodes)
+		status.Copies = len(d.Nodes) // an upper bound, from which to take the minimum
 		for _, n := range copiesOfPart {
 			status.Copies = min(status.Copies, n)
 		}

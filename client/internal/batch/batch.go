@@ -62,7 +62,7 @@ const MaxKeyed = 10_000
 // Begin returns the Caller for a batch of n elements, or an error if the batch is refused as a whole.
 func Begin[C idempotency.Caller](ctx context.Context, c C, n int) (C, error) {
 	switch {
-	case scope.Active(ctx): // a transaction works only with the Caller that began it, so none is derived
+	case scope.Active(ctx): // ctx carries a transaction or a snapshot; a transaction works only with the Caller that began it
 		return c, nil
 	case c.Key() != nil && n > MaxKeyed:
 		return c, message.Errorf(message.InvalidArgument, "the batch has %d elements, but the limit with an idempotency key is %d; nothing was changed; split it, and use a new key for each part", n, MaxKeyed)
@@ -132,7 +132,8 @@ func (p *Plan[C]) RunWith(ctx context.Context, c C, send func(context.Context)) 
 		return cmp.Or(multistep.From(ctx).Check(c.Directory()), Join(p.Errors)) // a restore also voids the elements that succeeded
 	}
 
-	// Perform the elements one after another, as single operations.
+	// Perform the elements one after another, as single operations. In a transaction or a snapshot, they run on this goroutine and
+	// with c itself (see Begin). With receipts, each is a round of its own, as in Run.
 	all := All(len(p.Errors))
 	for i := range all {
 		if scope.Active(ctx) {

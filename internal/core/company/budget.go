@@ -20,7 +20,8 @@ const (
 	maxEntryReports = 16 << 20
 	// baseRequestWork is the work that one request may cause in addition to checking the whole company twice.
 	baseRequestWork = 64 << 20
-	// largeRequestWork replaces it from format 8 on, so that a packed company accepts what three companies would.
+	// largeRequestWork replaces it from format 8 on. A packed cluster (docs/design/membership.md) fills one company before it uses
+	// the next, so one company must accept what would otherwise be spread over three.
 	largeRequestWork = 3 * baseRequestWork
 	// keyWork is the work of hashing one key of a range.
 	keyWork = 128

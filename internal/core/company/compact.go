@@ -203,7 +203,8 @@ func (c *Company) compact(_ *entry, m *message.Message) Result {
 	return Result{}
 }
 
-// moveValues packs values into a new arena. It frees their pages first, so that the pages in use never grow.
+// moveValues packs values into a new arena. It frees their old pages before it writes the new ones, so that the pages in use never
+// grow.
 func (c *Company) moveValues(all []movedValue) {
 	var size uint64
 	for _, v := range all {

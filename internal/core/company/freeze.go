@@ -60,7 +60,8 @@ func (c *Company) checkFreeze(m *message.Message) *Result {
 		if m.Value == message.MapJoin || m.Value == message.MapExpire || m.Value == message.MapReturn {
 			return nil
 		}
-		// These three do change bytes, or allow it. That is harmless only in the heap of a job, whose bytes snapshots omit too.
+		// These three do change bytes, or allow it. That is harmless only in a scratch mapping, which is the heap of a parallel
+		// program, because snapshots omit its bytes too.
 		usesPages := m.Value == message.MapLend || m.Value == message.MapSave || m.Value == message.MapChange
 		if x := c.Mapping(m.Address); x != nil && x.Scratch() && usesPages {
 			return nil

@@ -67,7 +67,7 @@ func (l *liveLog) notePageOut(term uint64, q message.PageOutRequest, reserved me
 func (l *liveLog) noteArrival(version uint64) {
 	overlaps := func(x versionGap) bool { return x.Before < version }
 	if slices.ContainsFunc(l.lost, overlaps) {
-		l.lost = slices.DeleteFunc(slices.Clone(l.lost), overlaps)
+		l.lost = slices.DeleteFunc(slices.Clone(l.lost), overlaps) // in a copy, because snapshots share the array
 	}
 	l.open.Before = max(l.open.Before, version)
 }
@@ -105,7 +105,7 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 
 		// The row may also carry the replies that the leader gave from memory. They are stored only if the document is.
 		answers, ok := cutAnswers(x)
-		if !ok {
+		if !ok { // the replies are damaged, so the row is refused
 			outcomes[i] = PageChanged
 			continue
 		}
@@ -157,8 +157,8 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 		return PageChanged
 	}
 
-	// The change is exempt from the capacity: the leader has acknowledged the document already, perhaps before an upgrade made the
-	// keys count.
+	// The function exempts the change from the capacity: the leader has acknowledged the document already, perhaps before an upgrade
+	// made the keys count toward the capacity.
 	places, refused := c.placeNow(e, items, func() bool { return true })
 	if refused != nil {
 		return PageNoSpace

@@ -17,7 +17,8 @@ import (
 //     a CHANGE that is the transaction's commit point.
 //  4. When COMMITPREPARED is applied here, moveOut removes those keys.
 
-// checkMove refuses MoveKeys items unless they end the request, and follow the record that says which keys leave.
+// checkMove refuses MoveKeys items unless they end the request, and follow the placement record that says which keys leave. An
+// OUTBOUND must have such items; in other requests they are optional.
 func checkMove(m *message.Message, items []message.Item) *Result {
 	if m.Op != message.OUTBOUND && !slices.ContainsFunc(items, isMove) {
 		return nil
@@ -28,6 +29,7 @@ func checkMove(m *message.Message, items []message.Item) *Result {
 	return nil
 }
 
+// checkOutbound validates the arguments of OUTBOUND.
 func (Config) checkOutbound(m *message.Message) *Result {
 	if !m.Txn.IsZero() { // the items are those of the prepared transaction, which were checked then
 		return nil
@@ -74,7 +76,7 @@ func (c *Company) absentVersion(key []byte) (version, index uint64) {
 			version = min(version, l.newest)
 			index = min(index, l.newest)
 		}
-		return !l.changes
+		return !l.changes // stop at the lock of the move
 	})
 	return version, index
 }

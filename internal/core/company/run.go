@@ -167,7 +167,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 
 	// A run takes at most a quarter of the remaining capacity: RUN8.
 	footprint := block.Footprint(q.BlockSize)
-	available := min(c.bytesLeft(), c.leftByKeys(e.format))
+	available := min(c.bytesLeft(), c.leftByKeys(e.format)) // the keys of tables take capacity too
 	limit := min(q.Count, available/footprint/4)
 	x := &run{node: m.Final, session: q.Session, size: q.BlockSize, lastReport: c.clock}
 	for uint64(len(x.blocks)) < limit && c.fits(e, q.BlockSize) {
@@ -180,8 +180,10 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		x.blocks = append(x.blocks, r.at)
 	}
 
-	// The reply lists the blocks in at most message.MaxBlocks extents. Give back the last blocks until they fit.
+	// Best fit returns the blocks in any order, but the node hands them out in address order: RUN1.
 	slices.Sort(x.blocks)
+
+	// The reply lists the blocks in at most message.MaxBlocks extents. Give back the last blocks until they fit.
 	for n := len(x.blocks); n > 0 && len(c.runExtents(x)) > message.MaxBlocks; n-- {
 		r, _ := c.recordAt(x.blocks[n-1])
 		c.removeRecord(r)
@@ -200,7 +202,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		if i < x.end {
 			c.setMark(e, r, open)
 		} else {
-			e.Changed = append(e.Changed, c.addr(at))
+			e.Changed = append(e.Changed, c.addr(at)) // report the new block, as setMark does for an open one
 		}
 	}
 	c.runs.ReplaceOrInsert(x)
@@ -295,21 +297,22 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 	return &advanced, nil
 }
 
-// checkClosable refuses to close the open blocks from end on if they are locked (CHANGE2), or written and leased (RUN6). Closing
-// zeroes a block, which counts as a write only if the block has other contents.
+// checkClosable refuses to close the open blocks from end on if a prepared transaction has locked them, or if they are written and
+// leased (RUN6). Closing zeroes a block, which counts as a write only if the block is not zero already.
 func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *Result {
+	// Before RunTransactionsFormat, locks do not keep a block open. The argument true makes every lock on the block conflict.
 	for i := max(end, x.next); i < x.end && e.format >= message.RunTransactionsFormat; i++ {
 		if refused := c.checkByteLocks(m, c.off(c.addr(x.blocks[i])), x.size, true); refused != nil {
 			return refused
 		}
 	}
 
-	// The check of leases applies only to blocks that have been written to.
+	// Leases matter only for blocks that have been written to. checkWritable gets a copy of m without its Token.
 	if c.leases.Len() == 0 {
 		return nil
 	}
 	q := *m
-	q.Token = 0 // here it is a run number, not a lease token
+	q.Token = 0 // in m it is a run number, which checkWritable would take for a lease token
 	p := make([]byte, block.Footprint(x.size))
 	for i := max(end, x.next); i < x.end; i++ {
 		off := c.off(c.addr(x.blocks[i]))
@@ -339,7 +342,7 @@ func (c *Company) claimBlocks(e *entry, m *message.Message, x *run, n int) {
 	}
 
 	if bytes > 0 {
-		q := message.Message{Op: message.CLAIM}
+		q := message.Message{Op: message.CLAIM} // logged as a CLAIM, even if m is a SETTLE or a FREE
 		c.log(e, &q, c.addr(x.blocks[x.next]), bytes)
 	}
 }
@@ -351,7 +354,7 @@ func (x *run) clampAllocated(reported uint64) int {
 	return min(max(n, x.next), x.end)
 }
 
-// settle applies SETTLE, which ends one run, or all runs of a node up to a session. Value is the number of bytes freed.
+// settle applies SETTLE, which ends one run, or all runs of a node up to a session. The result's Value is the number of bytes freed.
 func (c *Company) settle(e *entry, m *message.Message) Result {
 	q := m.ClaimRequest()
 	if q.Run == 0 { // no single run is named

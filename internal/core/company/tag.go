@@ -63,7 +63,7 @@ func (c *Company) Tag(a message.Addr) uint64 {
 // Names lists at most limit live names in address order, from an address of the company on.
 func (c *Company) Names(from message.Addr, limit int) (all []message.Name) {
 	c.tags.Each(c.at(from), func(x nameTag) bool {
-		if n := c.nameOf(x); x.Wait == waitNone && n.Address >= from {
+		if n := c.nameOf(x); x.Wait == waitNone && n.Address >= from { // c.at rounds down, so the first tag may be below from
 			all = append(all, n)
 		}
 		return len(all) < limit
@@ -155,14 +155,15 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 		return *refused
 	}
 
-	// The order matters: the third case guards all steps after it.
+	// The first two steps issue a tag. The others refer to existing tags, and must first pass the third case, which is a guard.
 	switch {
 	case m.Value == message.TagIssue:
 		return c.issueTag(e, m, waitNaming)
 	case m.Value == message.TagAdopt:
 		return c.issueTag(e, m, waitAdopting)
 	case m.NameStep().Generation != message.GenerationOf(e.index):
-		// The remaining steps refer to existing tags. A restore brings back tags that had ended, so a step from before it is refused.
+		// A restore brings back tags that had ended, so a step from before it is refused. Each restore begins a generation, and
+		// a log index has the generation in its high bits.
 		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again",
 			c.cfg.ID)
 	case m.Value == message.TagDecide && !isTransient(m.Status): // an answer such as Busy decides nothing
@@ -189,7 +190,7 @@ func (c *Company) issueTag(e *entry, m *message.Message, why tagWait) Result {
 	r, ok := c.recordContaining(m.Address)
 	start := c.addr(r.at)
 	x, tagged := c.tags.At(r.at)
-	allocated := ok && r.state == message.Allocated && r.live()
+	allocated := ok && r.state == message.Allocated && r.live() // r.live: it may belong to a user, whatever the state of its tag
 	// Each case assumes that those before it do not apply.
 	switch {
 	case !allocated || uint64(m.Address-start) >= r.size:
@@ -228,6 +229,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		return
 	}
 
+	// answer becomes the reply to the original request. It is the directory's verdict, unless a new allocation is confirmed below.
 	answer := Result{Code: m.Status, Text: m.Text}
 	if m.Status == message.Done {
 		c.tags.Confirm(p)
@@ -249,9 +251,11 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		e.Changed = append(e.Changed, c.addr(r.at))
 	}
 
-	// Store the final reply to the original request, where its retry finds it, unless the client has stopped waiting for it.
+	// Add the tag to the reply. WithView overwrites all operands, so Size has to be repeated.
 	answer = WithView(answer, message.AllocReply{Size: answer.Size, Tag: p.ID})
 	answer.Index = e.index
+
+	// Store the reply where a retry of the original request finds it, unless the client has stopped waiting for it.
 	w := c.clients.touch(p.Request.Client, c.clock) // the client's window of stored replies
 	if w.covers(p.Request.Seq) {
 		c.clients.store(w, newStoredReply(c.cfg.ID, p.Request.Seq, &answer))
@@ -273,7 +277,7 @@ func (c *Company) confirmNamed(e *entry, p pendingTag, r record) Result {
 	answer := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r), Acks: r.acks}
 	if r.isHome { // the allocation spans companies, so a COMMIT has made it
 		request.Op = message.COMMIT
-		request.Value = c.backed(r)
+		request.Value = c.backed(r) // the number of bytes that this company stores itself
 		answer = c.commitResult(r)
 	}
 	c.log(e, &request, answer.Address, r.size)
@@ -307,11 +311,16 @@ func (c *Company) readTags(m *message.Message) *message.Message {
 	return a
 }
 
-// TagState reports the state of the tag that n, an entry of the directory, refers to. The state is TagUndecided if the tag is
-// pending, or if a prepared transaction may have freed its allocation.
+// TagState reports the state of the tag that n, an entry of the directory, refers to. It is how other packages see the four states:
+//
+//	TagLive       live
+//	TagEnded      ended or forgotten
+//	TagUndecided  pending; or live, but a prepared transaction may have freed the allocation
+//	TagAdopting   pending with waitAdopting. The name is already in use, so a snapshot must list it, unlike other pending names.
 func (c *Company) TagState(n message.Name) message.TagState {
 	x, ok := c.tagAt(n.Address)
-	// A cluster that has been rolled back issues the same IDs again, so the name must match too, if n has one.
+	// TAG1 holds across a restore, but not if the cluster is started from an older copy of its data directories. It then issues the
+	// same IDs again, so the name must match too, if n has one.
 	otherName := n.Name != "" && n.Name != x.Name
 	switch {
 	case !ok || x.ID != n.Tag || otherName:
@@ -335,13 +344,15 @@ func (c *Company) TagState(n message.Name) message.TagState {
 	return state
 }
 
-// Frees lists the addresses that m asks to free, and predicts from the current state whether it can succeed. It lists nothing for a
-// repeated request, which changes nothing. The leader needs this to remove the names that the directory still has from format 5,
-// because they have no tag that would end with the allocation.
+// Frees lists the addresses that m asks to free. The leader needs them to remove the names that the directory still has from format
+// 5, because those have no tag that would end with the allocation. It lists nothing for a repeated request, which changes nothing.
+//
+// possible is false if m is known to free nothing. Only a CHANGE or a PREPARE is tried against the current state for that; a FREE
+// always counts as possible.
 func (c *Company) Frees(format int, m *message.Message) (addresses []message.Addr, possible bool) {
 	// A request is a repetition if its reply is stored, or if its client has already acknowledged that reply.
 	if e, ok := c.clients.byID[m.Client]; ok {
-		w := e.Value.(*client).w
+		w := e.Value.(*client).w // the client's window of stored replies
 		if _, answered := w.replies.find(m.Seq); answered || m.Seq < w.low {
 			return nil, false
 		}
@@ -440,9 +451,10 @@ func (c *Company) loadTags(r *reader) {
 		why := tagWait(r.num(uint64(waitAdopting), "reason of a pending name"))
 		p.Receipt = r.num(1, "receipt flag of a pending name") == 1
 
-		x, ok := c.recordAt(p.At)
+		// The pending names are stored in the order of their requests. Each needs a record, a tag and a reason that fits the record.
+		rec, ok := c.recordAt(p.At)
 		hasTag := p.ID != 0 && p.Wait == waitNone // it was loaded above, and is not listed as pending twice
-		ordinary := x.state == message.Allocated && x.mark == noMark
+		ordinary := rec.state == message.Allocated && rec.mark == noMark
 		validReason := why != waitNone && (why != waitAllocating || ordinary)
 		if !ok || !hasTag || !validReason || !lastRequest.Less(p.Request) {
 			r.fail("the pending name %s has no allocation or is out of order", message.Quote(p.Name))
@@ -452,8 +464,8 @@ func (c *Company) loadTags(r *reader) {
 		p.Wait = why
 		lastRequest = p.Request
 		if why == waitAllocating { // the record was stored without its mark
-			x.mark = unconfirmed
-			c.records.ReplaceOrInsert(x)
+			rec.mark = unconfirmed
+			c.records.ReplaceOrInsert(rec)
 			c.count-- // insertRecord counted it as a visible allocation
 		}
 		t.Begin(p)

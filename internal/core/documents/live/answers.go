@@ -16,7 +16,8 @@ import (
 
 const (
 	// maxUnlogged limits the bytes of replies that wait for the write-back of one document, because they must fit in one message
-	// with it. Beyond this limit, changes wait for the write-back.
+	// with it. Beyond this limit, changes wait for the write-back. If the company is full they do not wait, and their answers go
+	// to recent.
 	maxUnlogged = 32 << 10
 	// answerSize bounds the size of an encoded reply without its text.
 	answerSize = 116

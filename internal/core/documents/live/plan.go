@@ -116,13 +116,13 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 		return refuse(m.Fail(mergeErr))
 	case x.Kind == message.DropKey && d.version == 0: // the document does not exist
 		return done(0)
-	case d.full && x.Kind != message.DropKey: // the document's last write-back found no space
+	case d.full && x.Kind != message.DropKey: // the document's last write-back found no space; a removal needs none
 		return refuse(m.Answer(message.OutOfMemory, "the document's company is out of space; nothing was changed; delete other documents, free allocations or add nodes"))
 	case s.Left() == 0: // the reserved versions are used up
 		return Step{MustWait: true}
 	}
 
-	// The document changes. A removal leaves step.version 0.
+	// The document changes. A removal leaves step.version 0, but it too advances the clock, which orders the change feed.
 	step.changes = true
 	step.kind = x.Kind
 	step.value = next

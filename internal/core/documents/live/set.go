@@ -36,8 +36,9 @@ type Set struct {
 	settled  uint64 // total number of removals, which are in the same order; a Mark compares the two
 	inFlight int    // length of the queue's prefix that is being written back
 
-	waiting uint64 // for the current values of all documents in the queue
-	sending uint64 // for the values in flight, which may be older than the current ones
+	// These sums of footprints give the space that the company needs for the dirty documents (Space).
+	waiting uint64 // of the current values of all documents in the queue
+	sending uint64 // of the values in flight, which may be older than the current ones
 
 	recent recent // the replies that cannot go to the log
 	// LogAnswers is set if the cluster's format lets rows carry replies. Otherwise, replies are lost with the Set.
@@ -218,8 +219,8 @@ func (s *Set) WriteBackDone(results []byte) (lost []string, again bool) {
 	return lost, again
 }
 
-// Written returns a version up to which the log will have all changes once the rows in flight are applied. It returns 0 if more
-// are queued.
+// Written returns a version up to which the log will have all changes once the rows in flight are applied. The caller asks just
+// after NextWriteBack. If more documents are queued, it returns 0, which promises nothing.
 func (s *Set) Written() uint64 {
 	if s.inFlight < len(s.queue) {
 		return 0
@@ -279,7 +280,7 @@ func (s *Set) Passed(m Mark) bool { return s.settled >= m.queued }
 // update sets the version and value of d, and queues it for write-back.
 func (s *Set) update(d *doc, version uint64, value []byte) {
 	s.bytes -= d.size()
-	if d.dirty {
+	if d.dirty { // waiting counts the old value; for a clean document, enqueue adds the new one
 		s.waiting += footprint(value) - footprint(d.value)
 	}
 	d.version = version

@@ -106,7 +106,7 @@ func (c Company) WriteTo(out io.Writer, src Source, memory bool) error {
 		return err
 	}
 
-	// Each page is preceded by the number of skipped pages plus one, and by its length. A zero ends the sequence.
+	// Each page is preceded by the number of skipped pages plus one, and by its length. The one leaves 0 free to end the sequence.
 	if memory && c.Memory != nil {
 		var next uint64 // the number of the page after the last one written
 		var buf []byte

@@ -16,8 +16,8 @@ import (
 // The reading methods record the first failure in f.err, and do nothing after it. Their callers therefore check it only at the
 // end.
 
-// FileReader reads the output of a FileWriter, and rejects any other input. Every chunk that it returns has passed the checksum,
-// and follows the chunks that it depends on. It uses 32 bytes of memory per chunk.
+// FileReader reads the output of a FileWriter, and rejects any other input. Every chunk that it returns has passed the checksum.
+// In a full file, it has also been checked to follow the chunks that it depends on. It uses 32 bytes of memory per chunk.
 type FileReader struct {
 	r     io.Reader
 	buf   []byte // the current frame, with its length and checksum
@@ -161,7 +161,7 @@ func (f *FileReader) Next() (Name, Piece, error) {
 		f.nextFrame()
 	}
 	if f.err == nil && f.ended {
-		f.err = f.end() // io.EOF if the file is complete
+		f.err = f.end() // io.EOF if the file is complete; the reads below then do nothing, and it is returned like any error
 	}
 
 	kind := Kind(f.byte())

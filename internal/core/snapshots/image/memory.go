@@ -88,7 +88,7 @@ func (m *Memory) place(height int, i uint64, name Name) error {
 
 // close finishes the open trees that do not cover page i.
 func (m *Memory) close(i uint64) error {
-	for h := range MaxHeight - 1 {
+	for h := range MaxHeight - 1 { // the highest tree covers every page, so it is never finished here
 		if m.last/pagesPerSlot(h+1) == i/pagesPerSlot(h+1) { // this tree covers page i, and so do all above it
 			return nil
 		}
@@ -265,7 +265,7 @@ func PageAt(src Source, root Name, i uint64) ([]byte, error) {
 			return p.Body, nil
 		}
 
-		t, err := asTree(p, height-1) // still negative for the root, which may have any height
+		t, err := asTree(p, height-1) // for the root, height-1 is negative, which accepts any height
 		if err != nil {
 			return nil, err
 		}

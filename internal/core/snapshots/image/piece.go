@@ -137,7 +137,7 @@ func parseTree(body []byte) (*tree, error) {
 // hashes that with the chunk's kind and height. An empty slot counts as 32 zero bytes.
 func (t *tree) name() Name {
 	sums := t.slots
-	var pair [1 + 2*sha256.Size]byte // a zero byte and two hashes
+	var pair [1 + 2*sha256.Size]byte // a zero byte, which is no Kind and so sets a pair apart from a chunk, and two hashes
 	for n := width; n > 1; n /= 2 {
 		for i := range n / 2 {
 			copy(pair[1:], sums[2*i][:])

@@ -163,7 +163,7 @@ func (d *differ) compareValues(all []*tableDiff) error {
 	// so compare as equal below.
 	var from, to []*value
 	for _, t := range all {
-		if t.either().Key == "content" { // in a content-addressed table, equal keys imply equal values
+		if t.either().Key == "content" { // Key is the type of the keys; these are hashes, so equal keys imply equal values
 			continue
 		}
 		for _, k := range t.keys {

@@ -221,7 +221,7 @@ func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[messag
 			if len(all) == 0 {
 				return
 			}
-			at = all[len(all)-1].Address + 1
+			at = all[len(all)-1].Address + 1 // continue with the extents that begin after this one
 		}
 	}
 }

@@ -138,7 +138,7 @@ func (d *differ) registers(emit func(Change) error) error {
 	byAddress := func(a, b *Register) int { return cmp.Compare(a.Address, b.Address) }
 	// join pairs the registers with the same address. a or b is nil if only the other snapshot has the register.
 	return join(d.from.Registers(), d.to.Registers(), byAddress, func(a, b *Register) error {
-		if a == nil {
+		if a == nil { // only the second snapshot has it
 			return nil
 		}
 		if b != nil && bytes.Equal(a.Value, b.Value) {

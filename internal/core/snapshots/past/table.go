@@ -72,7 +72,7 @@ func (h *Heap) entry(id message.CompanyID, key []byte) (found keytree.Entry, err
 
 var errDropped = message.Errorf(message.Missing, "the table or namespace was being dropped when the snapshot was taken; use an earlier snapshot")
 
-// checkWhole fails if a company had begun to drop the table of a key.
+// checkWhole fails if a company had begun to drop the table of a key, because some of the table's keys may then be gone.
 func (h *Heap) checkWhole(id message.CompanyID, key []byte) error {
 	table := string(key[:min(len(key), message.TableID)]) // a stored key begins with its table's ID
 	marker, err := h.entry(id, slots.MarkerKey(table))

@@ -59,7 +59,8 @@ func (mv *Mover) newBatch() *batch {
 	}
 }
 
-// run makes one attempt at the batch. done reports that nothing is left to move. After errAgain, the caller calls it again.
+// run makes one attempt at the batch. After errAgain, the caller calls it again. done reports that it found nothing left to move,
+// so even the batch that moves the last keys returns false, and the next one returns true.
 func (b *batch) run() (done bool, err error) {
 	if err := b.load(); err != nil {
 		return false, err
@@ -132,7 +133,8 @@ func (b *batch) remaining(x entry) (from, limit Position, left bool) {
 	case b.move.Cancelled && x.owner == b.target.id: // only the range that the cancelled move had transferred must return
 		return x.from, x.before, true
 	}
-	// The keys up to x.before have already reached the target.
+	// The keys up to x.before have already reached the target. That also holds while a cancellation returns whole slots, because
+	// the move had transferred all their keys.
 	return x.before, End, true
 }
 
@@ -190,7 +192,7 @@ func (b *batch) transfer(x entry, from, before Position) error {
 	prepare.Data = b.replace(b.source, next, 0)
 	prepare.Data = appendRanges(prepare.Data, b.prefix, from, before)
 	a, err := b.call(b.source.id, prepare)
-	if a != nil && err != nil {
+	if a != nil && err != nil { // a is nil only if no reply came
 		return err // refused, so nothing is locked
 	}
 	// If no reply came, the source may have prepared all the same. So after that failure too, call Resolve, which ends the
@@ -238,7 +240,7 @@ func (b *batch) commit(txn message.Txn, next *Record) error {
 	m.Index = b.target.index                           // aborts the change after a restore or a recovery of the target
 	m.Blocks = []message.Block{{Company: b.source.id}} // the companies that have prepared the transaction
 	// Newest is the highest version that the source has used. The record's version raises the target's counter to at least that,
-	// so that the moved keys' later versions are greater (SLOTS3).
+	// so that the moved keys' later versions are greater (SLOTS3). It must also exceed the version of the record that it replaces.
 	m.Data = b.replace(b.target, next, max(fetched.Newest, b.target.version+1))
 	// A read-only namespace must be read-only in its new company too.
 	if b.source.marker == MarkerReadOnly && b.target.marker == 0 {

@@ -147,7 +147,7 @@ func (mv *Mover) repair(only message.CompanyID) error {
 }
 
 // reconcile reads the records of some companies, and merges them with the directory's slot map into the newest entry of each slot.
-// If only is 0, it stores the result in each of those companies that needs it. Otherwise it changes no company but only.
+// If the parameter only is 0, it stores the result in each of those companies that needs it. Otherwise it changes just that company.
 func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyID) (err error) {
 	sides := make([]side, len(companies))
 	for i, c := range companies {
@@ -171,7 +171,8 @@ func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyI
 		if s.record.sameRoutes(newest) { // it already sends every key to the right company
 			continue
 		}
-		// The repair of a single company changes its record only if that gives it other keys (its share) than newest does.
+		// The repair of a single company leaves the others alone. It also leaves that company's record, if the record is outdated
+		// only about keys that are elsewhere: its share, the keys that it owns, is then right.
 		if only != 0 && (s.id != only || s.record.sameShare(newest, only)) {
 			continue
 		}
@@ -241,7 +242,7 @@ func (mv *Mover) get(c message.CompanyID, key []byte) (*message.Message, error) 
 
 // read returns the table's record and marker in one company.
 func (mv *Mover) read(c message.CompanyID) (side, error) {
-	s := side{id: c, record: Initial(LayoutOf(mv.Table))}
+	s := side{id: c, record: Initial(LayoutOf(mv.Table))} // the record stays Initial if the company stores none
 	a, err := mv.get(c, RecordKey(mv.prefix))
 	if err != nil {
 		return s, err

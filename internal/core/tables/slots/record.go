@@ -157,7 +157,7 @@ func Doubts(r *Record, t *message.Table, c message.CompanyID) (surplus []int, la
 		if own.isStoredIn(c) && (moving || !newest.isStoredIn(c)) {
 			surplus = append(surplus, slot)
 		}
-		ownsWholeSlot := own.route() == entry{owner: c}
+		ownsWholeSlot := own.route() == entry{owner: c} // by its own record, c has all keys of the slot, so it lacks none
 		if (moving || newest.isStoredIn(c)) && !ownsWholeSlot {
 			lacking++
 		}

@@ -96,11 +96,11 @@ func (in *Injector) Execute(ctx context.Context, m *message.Message) (any, error
 	return result, err
 }
 
-// change applies a request to this node's copy.
+// change applies a request to this node's copy. members is the result of an exchange, and tells which nodes can take part.
 func (in *Injector) change(m *message.Message, members map[message.NodeID]error) (json.RawMessage, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if earlier := in.state.replyTo(m); earlier != nil {
+	if earlier := in.state.replyTo(m); earlier != nil { // a retry: INJECTOR2
 		return earlier, nil
 	}
 	next, result, err := in.state.next(m, in.host.ID(), in.host.Directory(), members, time.Now())
@@ -149,7 +149,7 @@ func (in *Injector) current() state {
 	return in.state
 }
 
-// exchange sends this node's copy to all others, and merges their copies. It returns the outcome for each node: an error, or nil.
+// exchange sends this node's copy to all others, and merges their copies. It returns the outcome for each of them: an error, or nil.
 func (in *Injector) exchange(ctx context.Context) map[message.NodeID]error {
 	ctx, cancel := wait.Within(ctx, exchangeTimeout)
 	defer cancel()
@@ -208,6 +208,7 @@ func (in *Injector) run() {
 		}
 	})
 
+	// Wake up when the next fault is due to end. The call of current then removes it.
 	for {
 		var due <-chan time.Time
 		if end, ok := in.current().Faults.Next(); ok {

@@ -38,7 +38,7 @@ type Server struct {
 	mu          sync.Mutex    // guards the fields below
 	active      bool          // there has been a recent poll
 	lastPoll    time.Time     // when the last poll arrived
-	version     uint64        // counts events; never 0
+	version     uint64        // counts events; never 0, so a first poll, which has seen version 0, is answered at once
 	changed     chan struct{} // closed and replaced by advance
 	votes       []recordedVote
 	windowStart *stats.Sample  // the sample at the start of the rate window
@@ -205,7 +205,7 @@ func (s *Server) response(m *message.Message, held time.Duration) *message.Messa
 // currentRates returns the rates of about the last second, or nil before they are known. All polls share one window. The first
 // rates come early, after minRateWindow, but the window starts again only when it has lasted for rateWindow. s.mu is held.
 func (s *Server) currentRates(now time.Time) []message.Work {
-	if s.windowStart == nil {
+	if s.windowStart == nil { // the server is not collecting
 		return s.rates
 	}
 	took := now.Sub(s.windowStart.At)

@@ -101,7 +101,7 @@ func (s *Store) adoptChangedFile(number uint64, deleted bool) error {
 	if err := s.packs.sealIfActive([]uint64{number}); err != nil {
 		return err
 	}
-	if deleted && s.checkFreeSpace() == nil {
+	if deleted && s.checkFreeSpace() == nil { // the copy must not take the space of the Raft log (CHUNKSTORE4)
 		_ = s.packs.undelete(number) // what it fails to write counts as damaged
 	}
 	return s.packs.reopen(number)

@@ -170,7 +170,9 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 			if s.writeErr != nil { // Pebble has failed, which is permanent
 				return freed, err
 			}
-			if err != nil { // pending bodies do not fit on the disk; deleting more may free space
+			// Otherwise the pending bodies do not fit on the disk, and the changes stay pending. Deleting more may free space, so
+			// go on, but do not try to commit again after every chunk.
+			if err != nil {
 				limit *= 2
 			}
 			s.yield()

@@ -271,13 +271,13 @@ func (p *packs) discardBuffer() {
 	p.synced = min(p.synced, p.active.size)
 }
 
-// updateLive adds a body to its pack's live bytes, or subtracts it if needed is false.
-func (p *packs) updateLive(l location, needed bool) {
+// updateLive adds a body to its pack's live bytes, or subtracts it if isLive is false.
+func (p *packs) updateLive(l location, isLive bool) {
 	x := p.all[l.pack]
 	if x == nil {
 		return
 	}
-	if needed {
+	if isLive {
 		x.live += l.length
 	} else {
 		x.live -= min(x.live, l.length)
@@ -345,8 +345,8 @@ func decompress(b []byte, size uint64) (body []byte, ok bool) {
 }
 
 // compactionCandidates returns the packs to compact next, and the total garbage in all empty and sparse packs. If any packs have
-// no live chunks, it returns only those. Otherwise it returns the oldest sparse packs, with at most limit bytes of live data in
-// total, but at least one if there is any. The result is sorted, because compact searches it.
+// no live chunks, it returns only those, which free space without any copying. Otherwise it returns the oldest sparse packs, with
+// at most limit bytes of live data in total, but at least one if there is any. The result is sorted, because compact searches it.
 func (p *packs) compactionCandidates(limit uint64) (all []uint64, reclaimable uint64) {
 	var sparse []uint64
 	for number, x := range p.all {

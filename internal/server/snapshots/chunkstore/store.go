@@ -433,7 +433,7 @@ func (s *Store) chunks(names []image.Name, scratch []byte) iter.Seq2[image.Piece
 		defer index.close()
 		following := sequentialReader{packs: &s.packs, scratch: scratch} // reads the body after the previous one, by its header
 		for i, n := range names {
-			p, ok := following.next(n, len(names)-i)
+			p, ok := following.next(n, len(names)-i) // the second argument is the number of chunks still to be read
 			var err error
 			if !ok {
 				var at location
@@ -515,7 +515,8 @@ func (s *Store) readChunk(n image.Name, e entry) (image.Piece, error) {
 }
 
 // syncBodies makes the bodies of the dirty entries durable, before the entries are written (CHUNKSTORE5). If no live entry has an
-// unsynced body, it discards the write buffer instead. s.mu is held.
+// unsynced body, the write buffer has only garbage, and it discards that instead. So deletions can be committed even on a full
+// disk. s.mu is held.
 func (s *Store) syncBodies() error {
 	for _, e := range s.dirtyEntries {
 		if e.count > 0 && s.packs.isUnsynced(e.location) {
