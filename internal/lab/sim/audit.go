@@ -12,7 +12,7 @@ import (
 // addAllocation records an allocation that a client has received, and checks that it overlaps no other (SIM3).
 func (w *world) addAllocation(h *allocation) {
 	for _, x := range w.allocations {
-		if x.freeRequested {
+		if x.freeRequested { // the free may have been applied, so the addresses may be in use again
 			continue
 		}
 		if overlap(h.at, h.size, x.at, x.size) {
@@ -80,7 +80,7 @@ func (w *world) audit() {
 
 	// The documents that clients have edited. checkEdits also removes them.
 	if w.faults&Edits != 0 {
-		if !w.drain() {
+		if !w.drain() { // abandoned edits may still arrive
 			return
 		}
 		w.checkEdits(c)
@@ -96,8 +96,9 @@ func (w *world) audit() {
 		}
 	}
 
-	// The clients' own allocations must hold what was written to their first and last words.
 	w.checkCachedWrites()
+
+	// The clients' own allocations must hold what was written to their first and last words.
 	for _, h := range w.heldAllocations() {
 		for which := range h.edges {
 			c.readEdge(h, which, finishTimeout/2)

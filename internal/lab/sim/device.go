@@ -116,7 +116,7 @@ func (v *device) goOffline() {
 		v.doc.away = v
 		duration = faultsEndAt - w.now
 		if w.oneIn(3) {
-			for range 4 {
+			for range 4 { // together, a third more edits than the document remembers
 				v.doc.editRapidly(w.newSession("a program"), document.HistoryLen/3)
 			}
 		}
@@ -138,7 +138,7 @@ func (v *device) change() {
 	next := v.copy.shown().Copy()
 	n := len(next.Entries)
 	e := document.Entry{ID: w.newID("e"), Sig: w.newID("s")}
-	at := w.rng.IntN(n + 1)
+	at := w.rng.IntN(n + 1) // a place to insert, from 0 to n; at%n is an existing entry
 	// Insert, delete or move an entry, set the link to the next document, or change an entry's content. An empty document always
 	// gets an insert.
 	switch roll := w.rng.IntN(12); {
@@ -181,7 +181,7 @@ func (v *device) send() {
 	}
 	v.saved = next // so that the edit keeps its ID across a crash
 	v.sending = true
-	id := e.ID
+	id := e.ID                                             // the copy knows the edit by this ID, even if the planted bug below changes e.ID
 	e.Of = documentID                                      // the document that it is for
 	if v.unackedID == id && w.cfg.planted == editRenamed { // the planted bug gives a retry a new ID
 		e.ID = w.newID("g")
@@ -393,8 +393,9 @@ func (v *device) read(c *watch.Copy) {
 	})
 }
 
-// check asks whether the document still has the version k.Rev, and reports the answer to the Board. The first request only
-// fetches the current log index. If the LOOK that follows finds the version unchanged, then it was unchanged at that index too.
+// check asks whether the document still has the version k.Rev, and reports the answer to the Board. The first request, a GET of a
+// key that never exists, only fetches the current log index. If the LOOK that follows finds the version unchanged, then it was
+// unchanged at that index too.
 func (v *device) check(k watch.Check) {
 	v.s.do(v.doc.company, getKey(goneKey), backgroundTimeout, func(now *message.Message, _ bool) {
 		if now == nil {

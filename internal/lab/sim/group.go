@@ -67,7 +67,7 @@ func newGroup(w *world, c *message.Company) *group {
 		o.voting = true
 		g.owners = append(g.owners, o)
 	}
-	w.after(int64(1+c.ID), g.tick)
+	w.after(int64(1+c.ID), g.tick) // each group starts at a different time
 	return g
 }
 
@@ -250,7 +250,7 @@ func (g *group) ownerOn(n message.NodeID) *owner {
 // checkSameResults compares a hash of an entry's results with that of the first owner that applied it (SIM4). If o is the first,
 // it records the hash and runs the checks that see each entry once.
 func (g *group) checkSameResults(o *owner, index uint64, b *message.Batch, a *company.Applied) {
-	sum := uint64(index + 1)
+	sum := uint64(index + 1) // never 0, even without results, because 0 in resultHashes means "not applied yet"
 	for i := range a.Results {
 		r := &a.Results[i]
 		sum = (sum ^ uint64(r.Code)) * fnvPrime

@@ -136,7 +136,7 @@ func (n *node) proposeChange(o *owner) {
 		return
 	}
 
-	dead := uint64(0) // a bit for each node
+	dead := uint64(0) // a bit for each node whose replicas are to be reassigned
 	for _, x := range w.nodes {
 		if w.faults&Replace != 0 && x.silentFor() >= replaceAfter {
 			dead |= 1 << x.id

@@ -343,6 +343,7 @@ func (o *owner) takeProposal(b *message.Batch) []request {
 func (o *owner) catchUp() {
 	g := o.g
 	leader := g.leader
+	// The leader cannot send entries that it has compacted away. An owner that lacks some of them gets a snapshot first.
 	needsSnapshot := leader != nil && leader != o && leader.compactedTo > o.applied
 	if needsSnapshot && o.applied < o.known {
 		if !leader.connected() {

@@ -69,14 +69,14 @@ func (w *world) openDoc() bool {
 	d.company = message.CompanyID(1 + w.rng.IntN(len(w.plan.Companies)-1))
 
 	m := withItems(message.CHANGE, message.Item{Kind: message.SetKey, Key: []byte(reserveKey), Data: []byte{1}})
-	open := false
+	answered := false
 	w.newSession("the document's setup client").do(d.company, m, noTimeout, func(a *message.Message, _ bool) {
-		open = true
+		answered = true
 		if a.Status != message.Done {
 			w.fail("SIM9", aboutDocument, "cannot allocate a document in company %s: %s", d.company, a.Text)
 		}
 	})
-	return w.run(func() bool { return open })
+	return w.run(func() bool { return answered })
 }
 
 // startDevices creates and starts the devices.

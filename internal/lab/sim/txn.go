@@ -107,7 +107,7 @@ func (t *bankTxn) readAll() {
 func (t *bankTxn) start(timeout int64) {
 	t.s = t.c.s
 	t.deadline = t.c.w.now + timeout
-	end := t.c.begin(func() {
+	end := t.c.begin(func() { // runs instead of t.end if the client crashes
 		t.recordUnknown()
 		t.finishAllocs()
 	})
@@ -248,7 +248,7 @@ func (t *bankTxn) commit() {
 	t.s.do(t.order[0], m, t.timeout(), func(a *message.Message, sent bool) {
 		switch {
 		case a == nil:
-			t.mayHaveCommitted = t.mayHaveCommitted && sent
+			t.mayHaveCommitted = t.mayHaveCommitted && sent // a request that was never sent cannot commit
 			if t.mayHaveCommitted {
 				t.c.w.unknown++
 			}
@@ -386,7 +386,8 @@ func (t *bankTxn) decide() {
 	})
 }
 
-// withoutChecks removes the checks from encoded items, for a planted bug.
+// withoutChecks removes the checks from encoded items, for a planted bug. If there are only checks, it leaves them, so that the
+// request is not empty.
 func withoutChecks(data []byte) []byte {
 	items, _ := message.ParseItems(data) // they were just encoded
 	items = slices.DeleteFunc(items, func(x message.Item) bool { return !x.Changes() })
