@@ -98,7 +98,7 @@ func (h *History) Count(b Ballot, at, pauseMS int64) (changed bool) {
 			FromMS:    at,
 			Own:       b.Own,
 		}
-		if b.Own && b.Cause == Timeout {
+		if b.Own && b.Cause == Timeout { // only the candidate knows the silence that made its timer expire
 			c.SilentMS = b.SilentMS
 		}
 		changed = true
@@ -187,7 +187,7 @@ func (h *History) Record(limit int) (r Record) {
 // open tenures went on. Checkpoint therefore ends each of them at the last sign of its leader, and marks the end as ByNobody.
 // The exception is a tenure of this node itself if the node is stopping: that end is certain, and is marked ByLeader.
 func (h *History) Checkpoint(stopping bool) Record {
-	r := h.Record(maxCampaigns)
+	r := h.Record(maxCampaigns) // the larger of the two limits, so nothing is left out
 	for i := range r.Tenures {
 		if t := &r.Tenures[i]; t.ToMS == 0 {
 			w := h.companies[t.Company]
@@ -220,7 +220,7 @@ func Restore(r Record, stoppedMS int64) *History {
 			w.leaderlessSince = t.ToMS
 		}
 	}
-	if h.Check() != nil {
+	if h.Check() != nil { // it covers only the tenures
 		return New()
 	}
 

@@ -81,7 +81,7 @@ func (h *History) Observe(company message.CompanyID, term uint64, leader message
 		changed = w.observeLeader(company, term, leader, at, h.MaxSilenceMS)
 	}
 
-	if changed || term > w.term {
+	if changed || term > w.term { // a report that repeats what is known is not an event (ELECTION4)
 		w.last = at
 	}
 	w.term = term
@@ -123,7 +123,7 @@ func (h *History) Heard(company message.CompanyID, witness string, at, now int64
 	}
 
 	// The rest follows the time line: the previous sign (w.heard), this sign (at), and the present (now).
-	// A long silence between the two signs interrupts the tenure.
+	// A long silence between the two signs interrupts the tenure. If this sign is recent, the next step begins another.
 	if at-w.heard > h.MaxSilenceMS {
 		h.End(company, witness)
 	}
@@ -214,7 +214,7 @@ func (w *companyHistory) observeLeader(
 	w.leaderlessSince = 0
 	w.led = true
 	w.heard = at
-	w.witness = ""
+	w.witness = "" // it was about the previous tenure; the next Heard sets it
 
 	if len(w.tenures) >= maxTenures { // ELECTION5
 		w.tenures = slices.Delete(w.tenures, 0, 1)

@@ -95,7 +95,7 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 		// The nodes' clocks may disagree, but the order of terms is certain, so no term may begin before the previous one.
 		for i := range seen {
 			seen[i].FromMS = max(seen[i].FromMS, beganMS)
-			seen[i].Tenure = sanitize(seen[i].Tenure)
+			seen[i].Tenure = sanitize(seen[i].Tenure) // the beginning may now be after the end
 		}
 		terms = append(terms, seen)
 		beganMS = seen[0].FromMS
@@ -116,7 +116,7 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 		t := seen[0].Tenure
 		t.ToMS = 0 // the end is filled in when the next tenure is processed, or below for the last one
 		t.EndSeenBy = ""
-		// The first tenure keeps the shortest gap that any node saw. For the others, the gap is computed below.
+		// The first tenure has no predecessor here from which to compute its gap, so it keeps the shortest gap that any node saw.
 		for _, o := range seen {
 			t.GapMS = min(t.GapMS, o.GapMS)
 		}
@@ -216,7 +216,7 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 	case end == latest[ByFollower], end == latest[ByNobody]: // the leader may have led for longer
 		return end, ByNobody
 	}
-	return end, "" // the end comes from the successor's record
+	return end, "" // the end comes from the successor, whose record is of an older version, as in rule 3
 }
 
 // mostReportedLeader returns the observations of the leader that has the most in a term. all must be sorted by leader.

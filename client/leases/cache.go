@@ -93,7 +93,7 @@ func (l *Cache) Add(x Held, now time.Time) {
 	})
 }
 
-// Remove drops the lease with the address and token of x.
+// Remove drops the lease with the address and token of x. A newer lease at that address has another token, and stays.
 func (l *Cache) Remove(x Held) {
 	l.Update(func(all []Held) []Held {
 		return slices.DeleteFunc(all, func(y Held) bool { return y.Address == x.Address && y.Token == x.Token })

@@ -114,8 +114,10 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 		return message.Lease{}, err
 	}
 
+	// A stale block list would send the request to the wrong place, and a holder cannot detect that. Without a list, Locate returns
+	// the home company, whose address range contains a. That is right unless a is in a later block of a spanning allocation.
 	holder := lc.b.Holder()
-	lc.b.ForgetBlocks(a) // a stale block list would send the request to the wrong place, and a holder cannot detect that
+	lc.b.ForgetBlocks(a)
 	p, err := lc.b.Locate(ctx, a)
 	if err != nil {
 		return message.Lease{}, err
@@ -186,7 +188,7 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 		if err != nil {
 			return 0, err
 		}
-		// Find the range to write back: that of the cached write lease on a or, without one, the whole block.
+		// Find the range to write back. A cached write lease on a has it. Otherwise ask the cluster for the whole block.
 		const forWriting = true
 		if l, ok := lc.b.LeaseCache().Covering(p.Backing, 1, forWriting, time.Now()); ok {
 			company = l.Company
@@ -302,8 +304,8 @@ func compareLeases(a, b message.Lease) int {
 	return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Token, b.Token))
 }
 
-// listCompany lists one company's leases page by page. Several shared leases can start at the address where a page ends, so
-// consecutive pages may overlap.
+// listCompany lists one company's leases, listPageSize at a time. Each reply gives the address at which the next one starts.
+// Several shared leases can start at that address, so consecutive replies may overlap.
 func (lc LeaseClient) listCompany(ctx context.Context, c message.CompanyID) (all []message.Lease, err error) {
 	seen := map[uint64]bool{} // by token
 	from := c.Base()

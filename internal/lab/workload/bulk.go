@@ -212,12 +212,14 @@ func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 	// A request that a restore has stopped fails with TooOld. None of its steps may take effect after the restore.
 	stopped := code == message.TooOld && r.rolledBack(call)
 
-	// The first operation makes the cell's value unknown.
+	// The first operation makes the cell's value unknown. It normally takes place at the instant of the call. But if a rollback
+	// overlaps the request and has not stopped it, all of the request may have come after that rollback. The operation then lasts
+	// into the rollback's window, so that the checker can put the two in either order.
 	first := history.Op{Do: history.Discard, Call: call, Return: call, Via: q.name + " begins"}
 	r.mu.Lock()
 	laterRollback := func(w *window) bool { return w.cause == rollback && w.end > call }
 	if i := slices.IndexFunc(r.windows, laterRollback); i >= 0 && !stopped {
-		first.Return = max(call, r.windows[i].call+1) // its first step may have followed the restore
+		first.Return = max(call, r.windows[i].call+1)
 	}
 	if err == nil || stopped {
 		c.bulk.settled = c.bulk.begun
@@ -234,7 +236,7 @@ func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 		r.addOp(c, history.Op{
 			Do:     history.Write,
 			Arg:    q.op.Arg,
-			Call:   min(first.Return+1, end),
+			Call:   min(first.Return+1, end), // after the Discard, which would otherwise be able to hide this value
 			Return: end,
 			Via:    q.name,
 		})

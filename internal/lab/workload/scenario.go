@@ -28,7 +28,7 @@ type scenario struct {
 	check      string        // the kind of its findings
 	timeout    time.Duration // of one attempt, if its requests need more than Config.Timeout
 	over       bool          // it has ended, so further steps do nothing
-	unsure     bool          // one of its HTTP requests may still take effect, so inNamespace must not reuse its id
+	unsure     bool          // one of its HTTP requests may still take effect, so no later scenario may reuse its id
 	key        string        // the idempotency key that its distinct requests share; see keyFor
 	sent       sync.Map      // the requests that have had that key
 }

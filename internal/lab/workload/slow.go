@@ -144,7 +144,7 @@ func (m *model) moveBack() {
 		m.verify()
 	}
 	moveHome := func() { _ = m.producer.MoveSlots(ctx, m.table, slots, home) }
-	// Choose the message of the second move at which it is paused.
+	// Choose the message of the second move at which it is paused. Usually that is the one that commits a batch of moved keys.
 	before := oneOf(m.rng, message.CHANGE, message.COMMITPREPARED, message.COMMITPREPARED, message.COMMITPREPARED)
 	m.interrupt(before, changeAndRead, moveHome)
 }

@@ -159,7 +159,7 @@ func readGroup(r *run, c *cell, _ *rand.Rand) *request {
 var errTorn = errors.New("the reads are inconsistent")
 
 // optimistic makes a request that calls add within Atomically. add must read the cell, add delta to it, and return what it has
-// read.
+// read. With a delta of 0, the request counts as a read.
 func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply, error)) *request {
 	q := &request{
 		name:  "read and write atomically",
@@ -203,7 +203,7 @@ func inTransaction(change, write builder) builder {
 			return acknowledged(steps[1].viaGo(tx, h))
 		})
 
-		// For the history, the transaction is just the request alone.
+		// Replace the read that optimistic has described. For the history, the transaction is just the request alone.
 		q.name = alone.name + " atomically"
 		q.op = alone.op
 		q.refusals = alone.refusals

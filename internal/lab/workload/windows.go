@@ -26,7 +26,7 @@ type cause int
 
 const (
 	saving       cause = iota // a snapshot is being taken
-	rollback                  // a restore or a recovery; the cluster may also forget the outcomes of requests on any other cell
+	rollback                  // a restore or a recovery; it may also erase the stored outcomes of requests on unaffected cells
 	leaderLoss                // see MayLoseLeader
 	registerLoss              // see MayLoseRegisters
 	fullHeap                  // see MayFill
@@ -48,9 +48,9 @@ func (w *window) isOpen() bool { return w.end == history.Forever }
 // losesData reports whether the window is a rollback to an unknown state, as opposed to the restore of a snapshot.
 func (w *window) losesData() bool { return w.cause == rollback && w.restores == nil }
 
-// clockLag bounds the time for which a company has no leader just after its recovery. The company's clock stands still
-// meanwhile. So it may mistake a request that began up to this much later for one from before the recovery, and refuse its retry
-// with TooOld.
+// clockLag bounds the time for which a company has no leader just after its recovery. The company's clock, by which it judges the
+// age of a request, stands still meanwhile. So a request that began within clockLag after the recovery may seem to be from before
+// it. The company then refuses its retry with TooOld.
 const clockLag = 5 * time.Second
 
 // flushTime is twice the time for which a live cell may have a change that is not in the log. A live cell is a live document or
@@ -74,7 +74,7 @@ func (s *Set) announce(w *window, effect func(*cell) (history.Op, bool)) (end fu
 	}
 
 	s.windows = append(s.windows, w)
-	if w.cause == rollback { // ending the context s.era stops the attempts of the scripts' steps
+	if w.cause == rollback { // s.era is a context that lasts until the next rollback, and so stops the scripts' steps in progress
 		s.endEra()
 		s.era, s.endEra = context.WithCancel(context.Background())
 	}
@@ -100,10 +100,11 @@ func (s *Set) end(w *window) {
 			op.Unknown = len(s.overlapping(c, op, history.Discard)) > 0
 		}
 		c.ops = append(c.ops, op)
-		op.Optional = true // each repeat of a restore may or may not have taken effect
+		op.Optional = true // a restore that was repeated adds a copy for each repeat, which may or may not have taken effect
 		c.ops = append(c.ops, slices.Repeat([]history.Op{op}, w.repeats)...)
 		if w.restores != nil {
-			w.restores.resumeDrop(c, w.call) // allows the nodes to finish a drop of a table that the snapshot caught halfway
+			// If the snapshot was taken while the cell's table was being dropped, the restored cluster may finish that drop.
+			w.restores.resumeDrop(c, w.call)
 		}
 	}
 }
@@ -120,10 +121,13 @@ func (s *Set) mayLose(why cause, loses func(*cell) bool) (end func()) {
 func (s *Set) MayFill() (end func()) { return s.mayLose(fullHeap, func(*cell) bool { return false }) }
 
 // MaySkew announces that two clocks may differ by this much more until end is called.
+//
+// Its window adds no operation to any history. Instead, it makes the time at which a value expires less certain (widen). The
+// callback does that for the writes that are already recorded, and record.go does it for each later one.
 func (s *Set) MaySkew(by time.Duration) (end func()) {
 	w := &window{cause: wrongClocks, skew: by}
 	return s.announce(w, func(c *cell) (history.Op, bool) {
-		for i := range c.ops { // the values that were written earlier are affected too
+		for i := range c.ops {
 			w.widen(&c.ops[i])
 		}
 		return history.Op{}, false
@@ -138,7 +142,8 @@ func (w *window) widen(op *history.Op) {
 	if earliest == 0 { // it does not expire
 		return
 	}
-	if w.end < op.Call || w.call-skew > latest { // the window misses its lifetime
+	// Ignore a window that ended before the write, or began after the value had expired even by a clock that is skew behind.
+	if w.end < op.Call || w.call-skew > latest {
 		return
 	}
 	op.Expires[0] = max(earliest-skew, min(earliest, w.call)) // a wrong clock cannot make it expire before the window has begun
@@ -151,16 +156,19 @@ func (s *Set) MayLoseLeader() (end func()) {
 	return s.mayLose(leaderLoss, func(c *cell) bool { return c.live && !s.flushed(c) })
 }
 
-// flushed reports whether a live cell was last changed so long ago that it must have been written back. s.mu is held.
+// flushed reports whether a live cell was last changed so long ago that it must have been written back. When in doubt it returns
+// false, which is safe: the checker then merely tolerates a loss in that cell. s.mu is held.
 func (s *Set) flushed(c *cell) bool {
 	recently := history.Op{Call: int64(s.Now() - flushTime), Return: history.Forever}
-	// It counts as flushed only if no request is in progress on it, it was last seen with a value, and it had no recent loss.
+	// A request in progress or a recent loss may have changed the cell. An empty cell does not count as flushed either, so admit
+	// lets requests fill it.
 	if c.open != 0 || c.seen.value == 0 || s.overlapping(c, recently, history.Discard) != nil {
 		return false
 	}
 	isRecentChange := func(o history.Op) bool {
-		swapsInZero := o.Do == history.Swap && o.Arg == 0
-		return o.Changes() && !swapsInZero && o.Return > recently.Call
+		// A listing that shows that a document exists is recorded as a failed swap without an Arg (listDocument). It only reads.
+		isListing := o.Do == history.Swap && o.Arg == 0
+		return o.Changes() && !isListing && o.Return > recently.Call
 	}
 	return !slices.ContainsFunc(c.ops, isRecentChange)
 }
@@ -183,7 +191,7 @@ func (s *Set) admit(q *request, demand bool) bool {
 			if _, loses := w.ops[c]; !loses && !demand { // the window has no operation for a cell that was flushed
 				return false
 			}
-			w.ops[c] = history.Op{Do: history.Discard}
+			w.ops[c] = history.Op{Do: history.Discard} // without demand, the cell has this operation already
 		}
 	}
 	return true
@@ -211,8 +219,8 @@ func (s *Set) MayLose(ctx context.Context, h *client.Heap, company message.Compa
 	}, nil
 }
 
-// justRecovered reports whether a recovery ended less than clockLag before a request. The clock may also have stood still
-// while the request waited.
+// justRecovered reports whether a request began so soon after a recovery that it may get TooOld (see clockLag). The request's own
+// duration extends that period, because the company's clock may also have stood still while the request waited.
 func (s *Set) justRecovered(op history.Op) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -49,7 +49,7 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 		out.Results[i] = s.applyOnce(index, m, func() company.Result { // a retry gets its stored reply, without this call
 			result := s.execute(m)
 			result.Index = index
-			if result.Code == message.Done || m.Op == message.TERM {
+			if result.Code == message.Done || m.Op == message.TERM { // the log shown to users has the changes, and each new leader
 				out.Log = append(out.Log, message.LogLine{Index: index, Actor: b.Node, Operation: m.Op.Spec().LogText})
 			}
 			return result
@@ -235,7 +235,7 @@ func boot(n *message.Node, req message.Node) company.Result {
 	if req.Incarnation != n.Incarnation {
 		return refuse(message.Corrupt, "the files of node %s are out of date: they are of incarnation %d, and the directory has incarnation %d; start it with revive %s --wipe", n.ID, req.Incarnation, n.Incarnation, n.ID)
 	}
-	duplicate := req.Boot == n.Boot && req.Address == n.Address
+	duplicate := req.Boot == n.Boot && req.Address == n.Address // a retry of the BOOT that was recorded last
 	if req.Boot <= n.Boot && !duplicate {
 		return refuse(message.Corrupt, "the files of node %s are an older copy: they count %d starts, and the directory has seen %d; start the node with revive %s --wipe", n.ID, req.Boot, n.Boot, n.ID)
 	}

@@ -44,13 +44,16 @@ func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
 	}
 
 	if step == message.MoveBegin {
-		if req.After != nil && *req.After != d.MovesBegun() { // After is the number of moves, of all tables, that the plan knew of
+		// Two moves that were planned at the same time would both count on the free space of the emptiest company. After is the
+		// number of moves, of all tables, that this plan knew of.
+		if req.After != nil && *req.After != d.MovesBegun() {
 			return refuse(message.Stale, "another move began after this move of table %s was planned; plan it again", t.Name)
 		}
 		return beginMove(d, t, req.Move)
 	}
 
-	// The remaining steps must match the move in progress, and the generations of its two companies.
+	// The remaining steps must match the move in progress. The generations of its two companies must also be those that the sender
+	// saw when it started, because a restore or a recovery may have undone its copying.
 	if !t.Move.Equal(&req.Move) || req.Generations != moveGenerations(d, t.Move) {
 		return refuse(message.Stale, "move %d of table %s has ended or changed; read the directory again", req.Move.ID, t.Name)
 	}
@@ -93,7 +96,7 @@ func beginMove(d *message.Directory, t *message.Table, m message.SlotMove) compa
 	t.Move = &m
 	t.Moves = m.ID
 	t.Span = span
-	t.Legacy = false   // see markLegacy
+	t.Legacy = false   // that mark is only for a table that has never moved (markLegacy)
 	d.KeysMoved = true // from now on, older clients cannot take or restore snapshots (dropsSlotMaps)
 	return company.Result{}
 }

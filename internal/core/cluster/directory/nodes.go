@@ -35,7 +35,7 @@ func admit(d *message.Directory, data []byte) company.Result {
 	if why := tooLong(req); why.Code != message.Done {
 		return why
 	}
-	// A Memory of 0 means the cluster's default, which is accepted even if it is below minNodeMemory.
+	// A node needs minNodeMemory, or the cluster's default size if that is smaller. A Memory of 0 means that default.
 	if minMemory := min(minNodeMemory, d.Settings.Memory); req.Memory != 0 && req.Memory < minMemory {
 		return refuse(message.InvalidArgument, "a node with %s of memory is too small: the companies that it owns would have no room; give it at least %s, or leave the size to the cluster",
 			message.SizeText(req.Memory), message.SizeText(minMemory))

@@ -119,13 +119,14 @@ func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) c
 
 	all := slices.Concat(r.Members, r.Next, r.Lost) // every earlier member, collected before the call below changes the lists
 	const planned = true                            // a recovery does not count as a user's permanent choice of members
-	// If Next is empty afterward, the nodes are the present members, and there is nothing to recover.
+	// Stop after a refusal. Also stop, with success, if Next is empty: the nodes are the present members, so none is given up.
 	if why := beginRegisterChange(d, data, planned, anyRegisterEpoch); why.Code != message.Done || len(r.Next) == 0 {
 		return why
 	}
 
-	// Every earlier member that is not among the new ones is given up.
-	r.Epoch = expectedEpoch + 1 // beginRegisterChange has not raised it if Next already had these nodes
+	// Every earlier member that is not among the new ones is given up, so Lost is built anew. The epoch grows by exactly one.
+	// beginRegisterChange has normally raised it already, but not if Next had these nodes before.
+	r.Epoch = expectedEpoch + 1
 	r.Lost = nil
 	for _, m := range all {
 		if !slices.Contains(r.Next, m) && !slices.Contains(r.Lost, m) {

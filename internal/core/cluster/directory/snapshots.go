@@ -182,6 +182,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	if r.Epoch != d.Epoch {
 		return refuse(message.Stale, "the directory changed from epoch %d to %d after this restore was planned; plan it again", r.Epoch, d.Epoch) // DIRECTORY6
 	}
+	// r.Companies starts at company 1, because the directory is not restored. It may list more companies than the cluster has.
 	if len(r.Companies) < len(d.Companies)-1 || len(r.Companies) > message.MaxCompany {
 		return refuse(message.InvalidArgument, "the restore names %d companies, and there are %d; it has to name all", len(r.Companies), len(d.Companies)-1)
 	}
@@ -192,7 +193,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	for _, c := range d.Companies {
 		raiseMinGeneration(d, c.Generation+1)
 	}
-	// The next generations are computed from the state before restoreOne changes it.
+	// NextGeneration depends on VersionFloor and on the companies' generations. The following lines change both, so it uses a copy.
 	old := d.Clone()
 	d.VersionFloor = max(d.VersionFloor, d.MinGeneration<<message.IndexBits) // above every version of an earlier generation
 	for i, x := range r.Companies {

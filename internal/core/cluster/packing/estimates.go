@@ -49,7 +49,7 @@ func (e *Estimates) Learn(d *message.Directory) {
 	for i := 1; i < len(d.Companies); i++ {
 		id, bytes := message.CompanyID(i), d.Companies[i].Capacity
 		if e.Repeatable {
-			bytes = message.WindowSize
+			bytes = message.WindowSize // a company's whole address range, which is the same for all and never changes
 		}
 		if _, known := e.companies[id]; !known {
 			e.companies[id] = estimate{bytes: bytes}
@@ -150,11 +150,11 @@ func (e *Estimates) Set(id message.CompanyID, bytes uint64) {
 // Report records the free space that a company has added to a reply. If that is less than the estimate, the difference counts as
 // taken by others.
 func (e *Estimates) Report(id message.CompanyID, bytes uint64) {
-	if e.Repeatable {
+	if e.Repeatable { // a retry may get other reports, and must still choose the same companies
 		return
 	}
 	x := e.companies[id]
-	x.bytes = max(x.bytes, bytes)
+	x.bytes = max(x.bytes, bytes) // a report never lowers bytes, which would rule the company out: see estimate.others
 	x.others = x.bytes - bytes
 	e.companies[id] = x
 }
@@ -162,7 +162,7 @@ func (e *Estimates) Report(id message.CompanyID, bytes uint64) {
 // Took records that this client has allocated size bytes.
 func (e *Estimates) Took(id message.CompanyID, size uint64) {
 	x := e.companies[id]
-	x.bytes -= min(x.bytes, max(size, message.Alignment))
+	x.bytes -= min(x.bytes, max(size, message.Alignment)) // Alignment is also the smallest allocation
 	e.companies[id] = x
 }
 

@@ -69,7 +69,7 @@ func (l *Lists) Find(a message.Addr) (Place, bool) {
 	for k, b := range x.whole.Blocks {
 		if into := a - b.Address; a >= b.Address && uint64(into) < b.Size {
 			p := Place{Company: b.Company, Backing: b.Behind + into, Left: b.Size - uint64(into), Whole: x.whole}
-			if k > 0 {
+			if k > 0 { // a part, that is, a block outside the home company
 				p.Txn = x.txn
 			}
 			return p, true

@@ -35,8 +35,10 @@ func nonceAfter(s *Statement, salt Nonce) Nonce {
 }
 
 // whyForged returns what is provably wrong with a record that a replica returned, or "" if nothing is. s is the replica's
-// statement, c is the record's certificate, and value is the digest of the bytes that came with it. t holds the cluster's keys
-// and verifies signatures.
+// statement, c is the record's certificate, and value is the digest of the bytes that came with it.
+//
+// It checks the signatures, but not whether their keys belong to the register's replicas. That would need the directory, and
+// evidence must be verifiable without one (SIGNED9).
 func (t *Trust) whyForged(s *Statement, c *Certificate, value Digest) string {
 	switch {
 	case c.Tag != s.Tag:
@@ -79,7 +81,7 @@ func (e *Evidence) provesForgery(t *Trust) (string, error) {
 	answer := &e.Answer
 	why := t.whyForged(answer, &e.Certificate, e.Value)
 	switch {
-	case answer.Tag.IsZero() || e.Certificate.seal(e.Value) != answer.Seal:
+	case answer.Tag.IsZero() || e.Certificate.seal(e.Value) != answer.Seal: // a reply with the zero tag covers no record
 		return "", invalidEvidence("the record is not the one that the accused node signed")
 	case why == "":
 		return "", invalidEvidence("the record is valid")
@@ -94,6 +96,7 @@ func (e *Evidence) provesRollback(t *Trust) (string, error) {
 		return "", invalidEvidence("the earlier reply is not signed by the accused node")
 	}
 
+	// The epochs must be equal, because a correct node deletes a register in an epoch in which it is no longer a replica.
 	related := earlier.Register == answer.Register && earlier.Epoch == answer.Epoch
 	if !related || answer.Tag.Compare(earlier.Tag) >= 0 {
 		return "", invalidEvidence("the two replies do not contradict each other")

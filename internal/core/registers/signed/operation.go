@@ -176,7 +176,9 @@ func (o *Operation) quorumGroups() registers.Groups {
 	case o.kind == auditing:
 		return registers.Groups{{o.suspect}}
 	case o.request.Op == message.REGPERMIT, o.kind == copying && o.request.Op == message.REGSHOW:
-		return o.groups[:1] // permits and a copy's source come from the first group: the old replicas, during a membership change
+		// During a membership change, the first group is the old replicas. They have the values to copy, and Trust.certified
+		// accepts permits only from them.
+		return o.groups[:1]
 	case o.kind == copying:
 		return o.groups[len(o.groups)-1:] // the new replicas
 	}
@@ -327,7 +329,9 @@ func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 	if withheld || oversized {
 		return false
 	}
-	return o.t.certified(o.id, c) // the permits come from a quorum of the register's replicas
+	// The permits must come from a quorum of the register's replicas. A failure is no evidence, because this directory may be too
+	// old to know their keys.
+	return o.t.certified(o.id, c)
 }
 
 // writeBack ensures that the newest record among the replies is on a quorum (SIGNED4).
@@ -370,7 +374,8 @@ func (o *Operation) afterQuorum(r Record, proof []Reply) {
 		return
 	}
 
-	// For a write, r is the base. Choose the next timestamp, unless an earlier attempt already has.
+	// For a write, r is the base. Choose the next timestamp. A write that has restarted in a new epoch keeps the one that it has
+	// chosen, because replicas may have promised it, and then permit no other (SIGNED6). Only the epoch in its tag changes.
 	if !o.Chosen() {
 		if r.Tag.TS == math.MaxUint64 {
 			o.done = true

@@ -62,8 +62,8 @@ func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 		return had, nil
 	}
 
-	// A new promise is refused if its tag already stands for another value, or if the writer's last write is not known to be on a
-	// quorum.
+	// A new promise is refused if its tag already stands for another value: that on the quorum, if the tag is the floor, or that
+	// of the writer's earlier promise. It is also refused if the writer's last write is not known to be on a quorum.
 	tagInUse := fromFloor == 0 || (own != nil && own.Tag == asked.Tag)
 	unfinished := own != nil && own.Tag.Compare(next.Floor) > 0
 	switch {

@@ -52,6 +52,8 @@ func (r Replica) validatePermit(q *Request, groups registers.Groups) error {
 		return err
 	}
 
+	// The timestamp may be at most one above the base. It may be lower, because a write that restarts keeps its timestamp, and
+	// others may have written meanwhile.
 	base := q.base()
 	skipsAhead := w.Tag.TS-1 > base.TS
 	if w.Tag.TS == 0 || (skipsAhead && r.Without != BoundTimestamps) {

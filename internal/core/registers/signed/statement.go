@@ -73,7 +73,7 @@ const (
 
 	statementSize = len(message.PublicKey{}) + // By
 		1 + // Claim
-		9 + // Register
+		9 + // Register: Space and Address
 		8 + // Epoch
 		tagSize + // Tag
 		len(Digest{}) + // Seal

@@ -181,7 +181,8 @@ func (m *Members) View() []Status { return slices.Clone(m.table.Load().sorted) }
 // State returns the state of one node. It takes no lock and does not allocate.
 func (m *Members) State(id message.NodeID) State { return m.table.Load().byNode[id].State }
 
-// Unheard reports whether a node of the directory has missed three direct probes in a row. The fourth may still be in flight.
+// Unheard reports whether a node of the directory has missed three direct probes in a row. A probe is counted when it is sent, so
+// the count must reach four: the latest may still be in flight.
 func (m *Members) Unheard(id message.NodeID) bool { return m.network.unanswered[id].Load() > 3 }
 
 // Counters returns the packet statistics since the start.

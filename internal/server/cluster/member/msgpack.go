@@ -40,7 +40,8 @@ type value struct {
 	s    []byte
 }
 
-// fieldLimits gives each field's type, and its maximum value or length.
+// fieldLimits gives each field's type, and its maximum value or length. UserStateLen must be 0, because dmalloc attaches no state
+// of its own to a table.
 var fieldLimits = map[string]struct {
 	kind byte
 	max  uint64

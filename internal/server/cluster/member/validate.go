@@ -103,7 +103,8 @@ func hasGossip(b []byte) bool {
 	return false
 }
 
-// isProbe reports whether a packet that this node sends is a direct probe. That comes first if gossip piggybacks on it.
+// isProbe reports whether a packet is a direct probe. If gossip piggybacks on a probe, the probe is the first message. isProbe
+// checks no lengths, because it sees only the packets that this node sends.
 func isProbe(b []byte) bool {
 	if b[0] == typeCRC {
 		b = b[crcHeaderSize:]

@@ -356,7 +356,7 @@ func (a *ackTracker) scheduleCheck() {
 // check does the work that no reply triggers. It notices owners that have left, repeats queries, and times out requests.
 func (a *ackTracker) check() {
 	if !a.r.Leads() {
-		a.abortAll()
+		a.abortAll() // nothing is pending afterward, so the rest schedules no further check
 	}
 
 	now := time.Now()
@@ -505,7 +505,7 @@ func (a *ackTracker) replyOverdue(all []overdueAck) {
 			text := fmt.Sprintf("company %s has committed the change, but the owners on nodes %v have not applied it yet; "+
 				"send the request again to wait for them", a.r.ID, ack.lagging)
 			m := ack.retryReply(text)
-			m.Index = ack.index
+			m.Index = ack.index // unlike the Retry of abortAll, this one says that the change is committed (ACKS3)
 			m.Data = message.JSON(ack.lagging)
 			reply(m)
 		}

@@ -81,8 +81,8 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	t.observe(trace.Received, from, batch.Requests)
 	h.detectNewLeaders(batch.Requests) // a deposed leader on this node steps down before Raft sees the messages (OWNER18)
 
-	// Under the fault `raft hold`, noteArrivals counts the messages at the end, so that a step can wait for one to arrive. That
-	// needs a copy, because the filters below modify the batch.
+	// Under the fault `raft hold`, a step can wait for a message to arrive, so noteArrivals counts the messages once Raft has got
+	// them. It must count those that the filters below remove too, and therefore gets a copy.
 	var arrived []pb.Message
 	if h.held.Load() != nil {
 		arrived = withoutIdleHeartbeats(slices.Clone(batch.Requests))
@@ -114,7 +114,7 @@ func (h *Host) admit(m *pb.Message) bool {
 	case confirmsRead(m): // a follower's reply to the heartbeat of a ReadIndex, which also offers a lease
 		offeredLeaseMS := m.LogTerm // OWNER20
 		r.offers.add(offeredLeaseMS)
-	case m.Type == pb.Propose: // only membership changes are forwarded, and they end the lease (OWNER22)
+	case m.Type == pb.Propose: // a follower has forwarded a membership change (OWNER16), which ends the lease (OWNER22)
 		r.memberChanges.Add(1)
 	case m.Type == pb.Replicate:
 		// Flow control: Admit strips the entries if this follower is catching up and has too many left to apply.
@@ -393,10 +393,9 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 		if err := r.awaitSnapshotStep(c.ctx, chunk.ReplicaID); err != nil {
 			return err
 		}
-		// Tell the compaction of the log that a follower is receiving a snapshot, and will need the entries after it
-		// (compact.go).
-		r.machine.lagging.sent.Store(true)
-		r.machine.lagging.Sending(&chunk)
+		// Tell the compaction of the log (compact.go) that a follower is receiving a snapshot.
+		r.machine.lagging.sent.Store(true) // so compactForFollower need not take another one
+		r.machine.lagging.Sending(&chunk)  // so the log keeps the entries that follow it
 	}
 
 	c.t.traffic.snapshot.Add(uint64(len(payload)))

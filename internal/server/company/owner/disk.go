@@ -106,7 +106,7 @@ func isSnapshot(path string) bool {
 
 // gone reports whether Dragonboat's directory has been deleted or moved since Open.
 func (s *diskGuard) gone() bool {
-	if !s.armed.Load() {
+	if !s.armed.Load() { // until Dragonboat has started, the directory need not exist
 		return false
 	}
 	_, err := s.inner.Stat(filepath.Join(s.dir, raftDir))
@@ -373,7 +373,7 @@ func (s *diskGuard) syncAncestors() {
 	defer syncs.Wait()
 	temporary := powerfs.IsTemporary(s.dir)
 	for dir := s.dir; !temporary || powerfs.IsTemporary(dir); dir = filepath.Dir(dir) {
-		if d, err := s.inner.OpenDir(dir); err == nil {
+		if d, err := s.inner.OpenDir(dir); err == nil { // not s.fs, through which a failure would stop the node
 			syncs.Go(func() {
 				_ = d.Sync()
 				_ = d.Close()

@@ -59,8 +59,9 @@ func (r *Replica) WallClock() uint64 {
 	return uint64(min(max(now, 1), message.LastDeadline))
 }
 
-// stamp returns the time for an entry, or 0 if applying it cannot depend on the time. It can if the entry changes keys, and
-// either one of its requests may use a TTL or some key is overdue.
+// stamp returns the time for an entry, or 0 if applying it cannot depend on the time. The time matters only to an entry that
+// changes keys, and only in two cases: a request may use a TTL, which is counted from that time, or some key is overdue, and a
+// request might meet it.
 func (r *Replica) stamp(l *leadership, batch []request) uint64 {
 	if slices.ContainsFunc(batch, request.isBatchOfChanges) {
 		return r.WallClock() // cheaper than looking for a TTL in every element
@@ -87,6 +88,7 @@ func (q request) isBatchOfChanges() bool {
 	return q.m.Op == message.BATCH && q.m.Value == uint64(message.CHANGE)
 }
 
+// changesKeys reports whether the request may change keys, directly or as part of a transaction.
 func (q request) changesKeys() bool { return q.m.Op == message.CHANGE || q.m.Op == message.PREPARE }
 
 // mayUseExpiry reports whether the request has items from the data format that introduced expiry (6), or from a later one.

@@ -447,7 +447,7 @@ func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 		return nil, fmt.Errorf("start replica %d of company %s: %w", assignment.Replica, assignment.Company, err)
 	}
 
-	if log, err := h.nh.GetLogReader(r.shard()); err == nil {
+	if log, err := h.nh.GetLogReader(r.shard()); err == nil { // see Replica.logReader
 		r.logReader.Store(&log)
 	}
 	r.keepActive() // a replica gets ticks only while it is active
@@ -478,9 +478,9 @@ func (h *Host) raftConfig(assignment Assignment) config.Config {
 	return config.Config{
 		ReplicaID:           assignment.Replica,
 		ShardID:             shardOf(assignment.Company, assignment.Generation),
-		CheckQuorum:         true,
-		PreVote:             true,
-		OrderedConfigChange: true,
+		CheckQuorum:         true, // a leader steps down when it loses contact with its majority
+		PreVote:             true, // a replica that cannot win does not raise the term
+		OrderedConfigChange: true, // a membership change that was planned for an older membership is rejected
 		ElectionRTT:         uint64(h.cfg.Settings.Election),
 		HeartbeatRTT:        uint64(h.cfg.Settings.Heartbeat),
 		MaxInMemLogSize:     maxInMemLog,
@@ -517,7 +517,8 @@ func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, repli
 		}
 		return h.blockingRaft(func() error {
 			err := h.nh.SyncRemoveData(ctx, shard, replica)
-			if errors.Is(err, dragonboat.ErrShardNotStopped) { // another replica of the company runs here
+			// SyncRemoveData refuses while any replica of the shard runs here, such as this one's successor. RemoveData does not.
+			if errors.Is(err, dragonboat.ErrShardNotStopped) {
 				err = h.nh.RemoveData(shard, replica)
 			}
 			return err
@@ -596,7 +597,7 @@ func (h *Host) StoredReplicas() map[message.CompanyID]uint64 {
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
 			id, _ := splitShard(n.ShardID)
-			stored[id] = max(stored[id], n.ReplicaID)
+			stored[id] = max(stored[id], n.ReplicaID) // a company's replica IDs only grow
 		}
 	}
 	return stored

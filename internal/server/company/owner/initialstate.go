@@ -184,7 +184,8 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 		return nil, message.Errorf(message.Unsupported, "company %s cannot start a new generation", c.id)
 	}
 
-	applied := max(c.applied.Load(), c.snapshotted) // a snapshot may end with entries that the state never sees
+	// Raft's own entries never reach the state, so a snapshot that ends with some has a higher index than c.applied.
+	applied := max(c.applied.Load(), c.snapshotted)
 	first, entries := tail(applied)
 	if first > applied+1 {
 		return nil, message.Errorf(message.Busy,
@@ -192,7 +193,8 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 			c.id, applied, first)
 	}
 
-	// Skip the entries that are applied already, and Raft's own. If an earlier call has retired the machine, skip all.
+	// Skip the entries that are applied already, and Raft's own. If an earlier call has retired the machine, skip all, because
+	// that call has applied them.
 	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool {
 		return c.retired || e.Index <= applied || len(command(e)) == 0
 	})

@@ -125,7 +125,7 @@ func (g *leaseGuard) allowAck(m *pb.Message) bool {
 	if p.votedTerm > m.Term { // OWNER12
 		return false
 	}
-	if m.Term < p.ackedTerm { // an outdated leader gets no new promise
+	if m.Term < p.ackedTerm { // a newer leader exists; the message may pass, but must not renew the promise or lower ackedTerm
 		return true
 	}
 
@@ -215,15 +215,16 @@ func (g *leaseGuard) allow(m *pb.Message) bool {
 	case pb.HeartbeatResp, pb.ReplicateResp:
 		return g.allowAck(m)
 	case pb.RequestVote: // an implicit vote for the sender
-		if isFromTransferTarget(m) { // OWNER15
+		if isFromTransferTarget(m) { // the old leader has already given up its lease (OWNER15)
 			return true
 		}
+		// allowVote alone would exempt some terms from the promise. A replica's own requests wait for it in every term (OWNER11).
 		return g.remaining(m.ShardID) == 0 && g.allowVote(m.ShardID, m.Term)
 	case pb.RequestVoteResp:
 		return m.Reject || g.allowVote(m.ShardID, m.Term)
 	case pb.TimeoutNow: // OWNER14
 		g.revoke(m.ShardID, m.Term)
-	case pb.Propose: // OWNER16
+	case pb.Propose: // only a membership change may be forwarded to the leader (OWNER16)
 		return !slices.ContainsFunc(m.Entries, func(e pb.Entry) bool { return e.Type != pb.ConfigChangeEntry })
 	}
 	return true

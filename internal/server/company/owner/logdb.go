@@ -23,7 +23,7 @@ import (
 // The factory reports tan's name as its own, because Dragonboat records the name in its files.
 type logFactory struct {
 	h       *Host
-	records map[tanlog.ReplicaID][]tanlog.Record // the positions of the entries, which the check at startup has found
+	records map[tanlog.ReplicaID][]tanlog.Record // where the entries are in the log files, as recoverFiles has found
 }
 
 func (logFactory) Name() string { return tan.Factory.Name() }
@@ -43,7 +43,7 @@ func (f logFactory) Create(
 	h.log = db
 	// On a slow disk, starting a new log file is not worth its syncs, unless the space is needed.
 	db.costly = func() bool { return h.slowDisk() && !h.diskLow() }
-	if h.cfg.AlignTimers { // Dragonboat creates its tickers next
+	if h.cfg.AlignTimers { // Dragonboat creates its tickers next; aligned with other timers, they cause no wake-ups of their own
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
 	return f.wrap(db), nil
@@ -170,7 +170,7 @@ func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) erro
 	if len(updates) == 0 {
 		return nil
 	}
-	withEntries := slices.ContainsFunc(updates, hasEntries)
+	withEntries := slices.ContainsFunc(updates, hasEntries) // tells TimeWrite that the call is certain to sync
 	return c.latency.TimeWrite(withEntries, func() error { return c.save(updates, worker) })
 }
 
@@ -199,6 +199,7 @@ func syncMembership(updates []raftpb.Update) []raftpb.Update {
 	for i := range updates {
 		u := &updates[i]
 		if !hasEntries(*u) && slices.ContainsFunc(u.CommittedEntries, isConfigChange) {
+			// Clip makes append copy, because the slice is the caller's. The loop does not visit the appended updates.
 			updates = append(slices.Clip(updates), raftpb.Update{ShardID: u.ShardID, ReplicaID: u.ReplicaID})
 		}
 	}

@@ -152,8 +152,9 @@ var ErrHeld = errors.New("the company is held")
 func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation, configChangeID uint64) error {
 	nh, shard := r.host.nh, r.shard()
 	if r.Held() {
-		// Changing means that an earlier change is not applied yet, and Busy that Raft has work left, which may include one.
-		if now, _ := raftpeek.Read(nh, shard); now.Changing || now.Busy { // Raft would append an empty entry for a second change
+		// Raft allows one membership change at a time, and would append an empty entry instead of a second one. Changing means
+		// that an earlier change is not applied yet, and Busy that Raft has work left, which may include one.
+		if now, _ := raftpeek.Read(nh, shard); now.Changing || now.Busy {
 			return ErrHeld
 		}
 	}
@@ -161,7 +162,7 @@ func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation
 	r.memberChanges.Add(1) // ends the leader lease (OWNER22)
 	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
 	r.beginRequest()
-	defer r.endRequest(false)
+	defer r.endRequest(false) // false: the request is too small to make Raft limit the rate of proposals
 
 	deadline, _ := ctx.Deadline()
 	timeout := r.host.scheduler.timeout(max(0, time.Until(deadline)))

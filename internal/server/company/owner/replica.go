@@ -195,7 +195,9 @@ func (r *Replica) Do(m *message.Message, reply func(*message.Message)) {
 	if r.acks.rejoin(m, reply) { // a retry of a change that is committed, and waits for the other owners
 		return
 	}
-	if len(m.Data) >= minDedupBytes || r.Held() { // under `raft hold`, replies are so late that every client retries
+	// Keep a retry out of the log while its original is in flight. The company would recognize it anyway, so this is worthwhile
+	// only for a large request, or under `raft hold`, where replies are so late that every client retries.
+	if len(m.Data) >= minDedupBytes || r.Held() {
 		reply = r.duplicates.join(m, reply)
 	}
 	if reply == nil { // a duplicate, which gets the reply to its original
@@ -294,7 +296,7 @@ func (r *Replica) propose(batch []request) {
 	defer r.inFlightBytes.Add(-int64(len(entry)))
 	done := r.machine.await(b.Number) // before the proposal, so that the results cannot be missed
 	defer r.machine.forget(b.Number)
-	if r.refuseIfStalled(batch) {
+	if r.refuseIfStalled(batch) { // just before the proposal, so that a stall during the steps above counts too
 		return
 	}
 
@@ -302,7 +304,8 @@ func (r *Replica) propose(batch []request) {
 	r.setDeferNotices(r.mayDeferNotices(begin, batch))
 	r.beginRequest()
 	state, err := r.host.nh.Propose(r.session, entry, r.host.scheduler.timeout(entryTimeout))
-	mayHitRateLimit := err != nil || len(entry) >= largeBatchBytes // Raft needs further ticks to lift that limit
+	// A refused or large proposal may mean that Raft is limiting the rate of proposals. It needs further ticks to lift that limit.
+	mayHitRateLimit := err != nil || len(entry) >= largeBatchBytes
 	defer r.endRequest(mayHitRateLimit)
 	releaseEntryBuffer(entry) // Dragonboat has copied it
 	if err != nil {
@@ -469,7 +472,7 @@ func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool 
 	}
 
 	r.beginRequest()
-	defer r.endRequest(false)
+	defer r.endRequest(false) // false: a read cannot make Raft limit the rate of proposals
 	state, err := r.host.nh.ReadIndex(r.shard(), r.host.scheduler.timeout(timeout))
 	if err != nil {
 		return false
@@ -523,6 +526,7 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	default:
 	}
 	if mine {
+		// The time in which this replica did not lead must not count in its first entry's Elapsed.
 		r.elapsedMu.Lock()
 		r.lastBatch = time.Now()
 		r.elapsedMu.Unlock()

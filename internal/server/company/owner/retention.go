@@ -105,8 +105,8 @@ func (r *retention) excessive(estimate uint64) bool {
 	limit := max(minLog, logMultiple*size)
 	outgrown := r.cost() > limit
 	onDisk := r.bytes + r.previous + r.stored
-	leftOver := onDisk > 2*limit+size // more than a snapshot of the present state, and two logs at their limit
-	return r.entries > 0 && (outgrown || leftOver)
+	leftOver := onDisk > 2*limit+size              // more than a snapshot of the present state, and two logs at their limit
+	return r.entries > 0 && (outgrown || leftOver) // without a new entry, Raft would refuse the snapshot
 }
 
 // grown reports whether a large state has grown by half since the last snapshot. A bulk load never makes the log excessive, but a
@@ -174,7 +174,8 @@ func (r *Replica) neededByFollowers(applied uint64) (entries uint64, postpone bo
 	loadTime := time.Duration(size/slowestSave) * time.Second  // for a follower to load a snapshot
 	entries = c.lagging.Lag(applied, catchUpPatience+loadTime) // how far the slowest follower is behind
 
-	// The followers get no protection once the log has exceeded its limits.
+	// The followers get no protection once the log has exceeded its limits. The usual number of entries, to which catchUpEntries is
+	// added, is that at which their cost alone makes the log excessive.
 	tooManyBytes := log.bytes > max(catchUpLog, catchUpMultiple*size)
 	tooManyEntries := log.entries > catchUpEntries+logMultiple*size/entryLookupCost
 	tooLong := tooManyBytes || tooManyEntries

@@ -84,7 +84,7 @@ func (r *Replica) Step(
 	}
 
 	s := r.settle(ctx)
-	if ownersChanging := q.Epoch != 0; s.Role == raftlog.Leader && ownersChanging {
+	if ownersChanging := q.Epoch != 0; s.Role == raftlog.Leader && ownersChanging { // the client sets Epoch only during a change
 		lead(ctx)
 		s = r.settle(ctx)
 	}
@@ -319,7 +319,7 @@ func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
 		}
 		voters++
 		node, known := r.host.nodeOf(r.ID, replica)
-		if replica == r.Replica || !known { // this replica counts as a yes, and one on an unknown node as a no
+		if replica == r.Replica || !known { // no query: this replica, whose node is always known, is a yes; an unknown node is a no
 			answers <- known
 			continue
 		}

@@ -73,7 +73,7 @@ func ReadStored(dir string, hasJournal bool) (all []*Stored) {
 		}
 
 		s.logs, logDamage = f.Logs(patches)
-		// scan reads the logs, and so determines s.Term and s.Index.
+		// scan reads the logs, and so determines s.Term and s.Index. It runs even after other damage, of which the first is kept.
 		s.Damage = cmp.Or(snapshotDamage, s.scan(), logDamage, journalDamage)
 		all = append(all, s)
 	}
@@ -168,8 +168,8 @@ func (s *logScan) addEntries(log, record int, entries []pb.Entry) {
 		return
 	}
 	first, last := entries[0], entries[len(entries)-1]
-	s.reached = max(last.Index, s.base)
-	if first.Index > s.Index+1 { // a gap: these entries cannot be applied
+	s.reached = max(last.Index, s.base) // this may lower it, because the record overwrites all later entries
+	if first.Index > s.Index+1 {        // a gap: these entries cannot be applied
 		return
 	}
 

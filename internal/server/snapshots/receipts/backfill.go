@@ -100,7 +100,7 @@ func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 		failed := l.fillGap(s, g)
 
 		// Compatibility: older programs could record a gap with the root of another cluster's tree, so the fetched leaves do not
-		// match it. Retry such a gap with this cluster's root.
+		// match it. Find this cluster's checkpoint of the gap's generation, and retry with its root and size.
 		for c := range lineage(s, head) {
 			wrongRoot := message.CodeOf(failed) == message.Corrupt
 			sameTree := c.Origin.Cluster == l.cluster && c.Origin.Generation == g.Generation
