@@ -160,7 +160,7 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 // Close stops syncing and releases the file. Edits that are not sent yet are sent after the next Open.
 func (c *Copy) Close() error {
 	c.mu.Lock()
-	c.cancel() // no new task starts after this
+	c.cancel() // under c.mu, because send checks c.ctx and starts a task under that lock; no new task starts after this
 	c.mu.Unlock()
 	c.tasks.Wait()
 	return c.keeper.Close()
@@ -269,7 +269,7 @@ func (c *Copy) watchOne(name string) (isNew bool, err error) {
 		return true, nil
 	}
 
-	// The first step of a new document is a checkpoint (the kind Kept) of its empty state.
+	// The first step of a new document is a checkpoint (the kind Kept). It applies to an empty state, and stores one in Whole.
 	x, err := c.keeper.Do(name, offline.New(id), &offline.Step{Kind: offline.Kept, Whole: offline.New(id)}, notLasting)
 	if err != nil {
 		return false, err
@@ -318,7 +318,7 @@ func (c *Copy) forget(name string) error {
 		c.unsettled--
 	}
 	delete(c.docs, name)
-	// The name may stay in stream.pending, until the open stream reports it or Forget has that stream replaced.
+	// stream.pending may keep the name. That does not block Sync, because Forget asks for a new stream.
 	delete(c.stream.names, name)
 	delete(c.spaces, strings.TrimSuffix(name, "/"))
 	return nil
@@ -419,7 +419,7 @@ func changeStep(name string, kind offline.Kind, x *offline.Copy, shown, d *clien
 			"cannot change the id of document %s to %s", message.Quote(name), message.Quote(next.ID))
 	}
 	changesType := next.Keyed != shown.Keyed // a document is either keyed or ordered
-	if changesType && x.There() && !x.Gone {
+	if changesType && x.There() && !x.Gone { // a Gone document is still shown, but a put creates it anew, with either type
 		return nil, message.Errorf(message.InvalidArgument, "cannot change the type of the existing document %s", message.Quote(name))
 	}
 	next = document.Sign(next, shown, client.NewDocumentID) // adds the missing IDs and signatures

@@ -246,7 +246,7 @@ func (c *Copy) beginStream(l listing) []client.Seen {
 
 	for name, x := range c.docs {
 		s := client.Seen{Name: name}
-		if x.Asked && !x.Stale && x.Rev != 0 {
+		if x.Asked && !x.Stale && x.Rev != 0 { // otherwise s has no version, which asks for the whole document
 			s.Rev = x.Rev
 			s.Hash = offline.Hash(x)
 		}
@@ -359,14 +359,15 @@ func (c *Copy) applyEvent(e streamEvent) {
 	s := eventStep(&e.DocumentEvent)
 	err := c.step(e.Name, notLasting, func(x *offline.Copy) (*offline.Step, error) {
 		if e.Kind == client.DocumentRolledBack {
-			if x.Rev >= e.Rev { // an earlier stream has reported the same loss, and the copy has recovered from it
+			// The versions between e.From and e.Rev are lost. A copy that has reached e.Rev has recovered from that already.
+			if x.Rev >= e.Rev {
 				return nil, nil
 			}
 			c.noteRollback(e.Name, x, e.From, e.Rev)
 			return s, nil
 		}
-		unconfirmed := e.Document != nil && !e.Fresh
-		if unconfirmed && c.hasRollback(e.Name) { // it may still contain the lost versions
+		unconfirmed := e.Document != nil && !e.Fresh // a whole document that is not known to be the newest version
+		if unconfirmed && c.hasRollback(e.Name) {    // it may still contain the lost versions
 			return nil, nil
 		}
 		if alreadyKnown(x, s) {
@@ -471,8 +472,8 @@ func (c *Copy) send(name string) {
 		c.mu.Lock()
 		delete(c.sending, name)
 		c.mu.Unlock()
-		if err == nil {
-			c.send(name) // edits that were made just now
+		if err == nil { // after an error of the Keeper, sending again at once would loop
+			c.send(name) // an edit that was made after sendEdits ended has found c.sending still set
 		}
 	})
 }
@@ -525,7 +526,7 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 
 	if x.Sent.Removal { // the edit deletes the document, provided that it is still at x.Sent.Rev
 		err := c.up.DropDocument(ctx, name, x.Sent.Rev)
-		if err != nil && message.CodeOf(err) != message.Missing {
+		if err != nil && message.CodeOf(err) != message.Missing { // Missing: it is gone already, which is what was wanted
 			return refusalStep(x, err)
 		}
 		return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID}, nil
@@ -577,6 +578,7 @@ func refusalStep(x *offline.Copy, err error) (*offline.Step, error) {
 	}
 	permanent := refusal.Code == message.OutOfMemory || refusal.Code == message.Unsupported // despite their 5xx statuses
 	temporaryFailure := status >= statusCanceled && !permanent
+	// Unlike a removal, an edit is sent without a condition on the version, so a conflict does not refuse it for good.
 	conflict := status == http.StatusConflict || status == http.StatusPreconditionFailed
 	if temporaryFailure || conflict {
 		return nil, err

@@ -60,7 +60,7 @@ func (j *file) index() error {
 		if err != nil {
 			return err
 		}
-		// The other records name the cluster, watch a namespace, or forget a name.
+		// The other records name the cluster (no name), watch a namespace (NAMESPACE/), or forget a name (no step).
 		isStep := len(name) > 0 && name[len(name)-1] != '/' && len(step) > 0
 		if !isStep {
 			if err := j.replay(payload); err != nil {
@@ -128,7 +128,8 @@ func (j *file) catchUp(name string, e *entry, records []extent) error {
 func peek(r *bufio.Reader) (payload []byte, sum uint32, err error) {
 	if head, err := r.Peek(headerSize); err == nil {
 		sum = binary.LittleEndian.Uint32(head[sumOffset:])
-		// A longer record makes the Peek below fail, and is then read by readRecord.
+		// The limit keeps a damaged length from overflowing an int. A record that exceeds the buffer makes the Peek below fail, and
+		// is then read by readRecord.
 		length := min(binary.LittleEndian.Uint32(head[lengthOffset:]), scanBuffer)
 		if record, err := r.Peek(headerSize + int(length)); err == nil {
 			_, _ = r.Discard(len(record)) // it is buffered
@@ -210,7 +211,7 @@ func (j *file) reread(name string, x extent) ([]byte, error) {
 }
 
 // checkpoint appends the state of each document that is at rest but needs a replay, so that the next Open can skip its records.
-// j.mu is held.
+// Only a document at rest can be skimmed, so a checkpoint of another would save nothing. j.mu is held.
 func (j *file) checkpoint() {
 	for name, e := range j.docs {
 		if e.replays && offline.AtRest(e.doc) {

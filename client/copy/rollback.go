@@ -60,7 +60,7 @@ func (d *ackedEdits) mustDropOldest() bool {
 // rollback records that the cluster has lost versions of a document.
 type rollback struct {
 	was       *document.Document // the document before the rollback, with the edits that may be lost
-	from, rev uint64             // the versions between them are lost
+	from, rev uint64             // the versions between them, both excluded, are lost
 }
 
 // lost reports whether the version that e has created is among the lost ones.
@@ -71,7 +71,8 @@ func (c *Copy) noteRollback(name string, x *offline.Copy, from, rev uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := rollback{was: x.Shown(), from: from, rev: rev}
-	if old := c.rollbacks[name]; old != nil { // a second rollback before the first was handled
+	// If an earlier rollback has not been handled yet, cover both ranges, and keep the document from before the earlier one.
+	if old := c.rollbacks[name]; old != nil {
 		r = rollback{was: old.was, from: min(old.from, from), rev: max(old.rev, rev)}
 	}
 	if slices.ContainsFunc(c.acked.all, func(e ackedEdit) bool { return e.name == name && r.lost(&e) }) {

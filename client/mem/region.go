@@ -35,8 +35,8 @@ const (
 type Region struct {
 	socket   string // the path of the local control socket
 	address  message.Addr
-	token    uint64  // identifies the mapping, because an address can be reused
-	claim    uint64  // the node's number for this process's reference to the memory; requests after Open carry it
+	token    uint64  // identifies the memory at that address, which may be freed and reused; only Open compares it
+	claim    uint64  // the node's number for this process's reference, which requests carry; the reference ends when file is closed
 	bytes    []byte  // the mapped memory; set by attach
 	file     int     // the descriptor of the memory that backs the region
 	faults   uffd.FD // the userfaultfd; it stays open, because without it missing pages would read as zeros
@@ -112,7 +112,7 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	regions.Lock()
 	defer regions.Unlock()
 	if existing := regionAt(r.address); existing != nil && existing.token == r.token { // this process has it open already
-		reply.Close()
+		reply.Close() // closes the new descriptor, which ends the new claim
 		existing.opens++
 		return existing, nil
 	}
@@ -124,7 +124,8 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	return r, nil
 }
 
-// pointer converts an address of shared memory, which the garbage collector neither moves nor frees.
+// pointer converts an address of shared memory, which the garbage collector neither moves nor frees. It reinterprets the variable,
+// because go vet rejects a direct conversion of an integer to a pointer.
 func pointer(a message.Addr) unsafe.Pointer { return *(*unsafe.Pointer)(unsafe.Pointer(&a)) }
 
 // detach unmaps the region, and closes its descriptors.
@@ -213,7 +214,7 @@ func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) er
 }
 
 // copyIn is Acquire for a region without page faults (MEM2). It copies the range into this process and makes it accessible.
-func (r *Region) copyIn(ctx context.Context, h copiedRange) error {
+func (r *Region) copyIn(ctx context.Context, held copiedRange) error {
 	select {
 	case r.acquireSlot <- struct{}{}:
 	case <-ctx.Done():
@@ -221,10 +222,10 @@ func (r *Region) copyIn(ctx context.Context, h copiedRange) error {
 	}
 
 	// Have the node hold the pages and send their bytes. The connection stays open until Release.
-	q := r.request(ctlsock.Pin, h.offset, h.size, uint64(h.mode)|ctlsock.Copy)
+	q := r.request(ctlsock.Pin, held.offset, held.size, uint64(held.mode)|ctlsock.Copy)
 	conn, reply, err := ctlsock.Begin(ctx, r.socket, q)
 	if err == nil {
-		err = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ|unix.PROT_WRITE)
+		err = unix.Mprotect(r.pages(held.offset, held.size), unix.PROT_READ|unix.PROT_WRITE)
 		if err != nil {
 			_ = conn.Close()
 		}
@@ -234,12 +235,12 @@ func (r *Region) copyIn(ctx context.Context, h copiedRange) error {
 		return err
 	}
 
-	copy(r.bytes[h.offset:], reply.Data)
-	if h.mode == Read {
-		_ = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ) // it has just succeeded for the same pages
+	copy(r.bytes[held.offset:], reply.Data)
+	if held.mode == Read {
+		_ = unix.Mprotect(r.pages(held.offset, held.size), unix.PROT_READ) // it has just succeeded for the same pages
 	}
-	h.conn = conn
-	r.copied <- h
+	held.conn = conn
+	r.copied <- held
 	return nil
 }
 
@@ -252,28 +253,28 @@ func (r *Region) Release(ctx context.Context) error {
 		return nil
 	}
 
-	var h copiedRange
+	var held copiedRange
 	select {
-	case h = <-r.copied:
+	case held = <-r.copied:
 	default:
 		return message.Errorf(message.InvalidArgument, "no part of the region at %s has been acquired", r.address)
 	}
 	defer func() {
-		_ = h.conn.Close()
+		_ = held.conn.Close()
 		<-r.acquireSlot
 	}()
 
 	// Put ends the hold, and stores the bytes if they were acquired for writing.
 	q := ctlsock.Message{Op: ctlsock.Put}
-	pages := r.pages(h.offset, h.size)
-	if h.mode == Write {
-		q.Data = r.bytes[h.offset:][:h.size]
+	pages := r.pages(held.offset, held.size)
+	if held.mode == Write {
+		q.Data = r.bytes[held.offset:][:held.size]
 	}
-	_, err := h.conn.Ask(ctx, q)
+	_, err := held.conn.Ask(ctx, q)
 	if err == ctlsock.ErrBroken {
 		err = message.Errorf(message.Unavailable,
 			"mapd restarted while storing the bytes at %s; the outcome is unknown; acquire them again to check",
-			r.address+message.Addr(h.offset))
+			r.address+message.Addr(held.offset))
 	}
 
 	// Make the local copy inaccessible, and discard it.
@@ -287,7 +288,8 @@ func (r *Region) Sync(ctx context.Context, offset, size uint64) error {
 	return r.call(ctx, r.request(ctlsock.Sync, offset, size, 0))
 }
 
-// Fence returns nil if no other node has taken over the pages that this machine holds. Call it before you make your writes known
+// Fence returns nil once this node's lease on the memory is valid, so that the other nodes cannot have given this machine up and
+// gone on without its pages. Pages that it has handed over normally do not matter. Call Fence before you make your writes known
 // outside the cluster.
 func (r *Region) Fence(ctx context.Context) error {
 	return r.call(ctx, r.request(ctlsock.Fence, 0, 1, 0)) // the range, here the first byte, only identifies the region

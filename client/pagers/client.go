@@ -170,7 +170,7 @@ func (pc PagerClient) AnswerPager(
 	d *document.Document,
 	refusal error,
 ) (err error) {
-	q := paging.Request{Namespace: namespace, Token: token, Handle: handle}
+	q := paging.Request{Namespace: namespace, Token: token, Handle: handle} // without a Verdict, it accepts the call
 	switch {
 	case errors.Is(refusal, ErrNoDocument):
 		q.Verdict = paging.Remove
@@ -269,7 +269,7 @@ func (pc PagerClient) push(
 
 		var next []byte // the document to store, with its ID set; nil removes it
 		if body != nil {
-			next, err = paging.Replace(body, id, old.Data, nil)
+			next, err = paging.Replace(body, id, old.Data, nil) // nil: a push replaces no write of a client
 			if err != nil {
 				return documents.Edited{}, err
 			}

@@ -154,6 +154,7 @@ func (rc RegisterClient) listMember(
 			all = append(all, r.Address)
 		}
 
+		// Stop after a short page, which is the last, at the limit, or if no address can follow.
 		if len(rows) < listPage || len(all) >= limit || all[len(all)-1] == math.MaxUint64 {
 			return all, nil
 		}

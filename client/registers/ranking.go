@@ -103,8 +103,8 @@ func (r *coordinator) rankOf(n message.NodeID, now time.Time, farLimit time.Dura
 	return rankHealthy
 }
 
-// inFirstQuorum reports whether m is asked before the hedge, because it is in the first quorum of one of the groups. With all, a
-// quorum is the whole group.
+// inFirstQuorum reports whether m is asked before the hedge, because it is in the first quorum of one of the groups. If all is set,
+// as for a write under `--acks all`, a quorum is the whole group.
 func (o *ranking) inFirstQuorum(m message.Member, all bool) bool {
 	for _, g := range o.groups {
 		need := registers.Quorum(len(g))
@@ -140,7 +140,7 @@ func (s *sharedState) observeReply(n message.NodeID, took time.Duration, at time
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stats := s.nodes[n]
-	if took <= rtt.Max {
+	if took <= rtt.Max { // a longer time indicates a frozen node or a cut link, not the latency of the path
 		stats.rtt = stats.rtt.Add(took)
 		stats.lastReply = at
 	}

@@ -63,7 +63,7 @@ func (s *sharedState) hedgeDelay(floor time.Duration) time.Duration {
 func Learn(rc RegisterClient, c message.Registers) {
 	rc.shared.mu.Lock()
 	defer rc.shared.mu.Unlock()
-	if rc.shared.config.Epoch == 0 || c.Epoch > rc.shared.config.Epoch {
+	if rc.shared.config.Epoch == 0 || c.Epoch > rc.shared.config.Epoch { // epoch 0: it knows none yet
 		rc.shared.config = c.Clone()
 		rc.shared.place = nil
 	}
@@ -139,7 +139,8 @@ func (rc RegisterClient) finishRead(id message.RegisterID, got Register) (Regist
 // The text of any other error says whether the write may still take effect.
 func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	id := message.RegisterID{Address: address}
-	// A signed tag is certified for one writer, so a retry by another process could not reuse it.
+	// Two cases go to Write despite a key. A value that is too long gets its error there. And a signed tag is certified for one
+	// writer, so a retry by another process could not reuse it.
 	idempotent := rc.backend.Key() != nil && len(value) <= message.MaxData && !rc.backend.Directory().Settings.Signed
 	if idempotent && rpc.Supports(ctx, rc.backend, directory.CanDeduplicate) == nil { // older data formats cannot pin the tag
 		return rc.writeIdempotent(ctx, id, value)

@@ -21,8 +21,8 @@ var refusalBackoff = backoff.Exponential{First: 5 * time.Millisecond, Max: maxRe
 // signedCoordinator runs one operation on a signed register. Each round goes to all replicas, because any of them may lie. One
 // timer repeats the round for the replicas that have not given a valid reply:
 //
-//   - If they are merely silent, it fires after backoff, but no sooner than minResendInterval.
-//   - If one has refused, it fires after backoff alone, which starts at a few milliseconds. This is an early retry.
+//   - If they are merely silent, it fires after the delay in the field backoff, but no sooner than minResendInterval.
+//   - If one has refused, it fires after that delay alone, which starts at a few milliseconds. This is an early retry.
 //
 // A refusal is not signed, so it proves nothing and never ends the operation. It may mean that the client's directory is out of
 // date, so resend looks for a newer one.
@@ -195,7 +195,7 @@ func (r *signedCoordinator) handleReply(got signedReply) {
 // long wait.
 func (r *signedCoordinator) resend(ctx context.Context) error {
 	rc := r.rc
-	rejections := 0 // the refusals other than Busy
+	rejections := 0 // the refusals other than Busy, which is the node's own delay and no sign of an outdated directory here
 	for _, code := range r.refused {
 		if code != message.Busy {
 			rejections++
@@ -203,8 +203,8 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 	}
 
 	// The longer the round has taken, the harder the client looks for a newer configuration: Refresh asks one node, and
-	// LearnNewestDirectory asks all. If no refusal has shortened the wait, it has lasted at least minResendInterval.
-	if !r.earlyRetry {
+	// LearnNewestDirectory asks all. r.backoff serves as the measure, so first set it to the wait that has just ended.
+	if !r.earlyRetry { // send has set the timer to at least minResendInterval
 		r.backoff = max(r.backoff, minResendInterval)
 	}
 	if r.backoff >= maxResendInterval {

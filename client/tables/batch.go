@@ -95,7 +95,7 @@ func putBatch(
 	plan := batch.Plan[*kv.Store]{
 		Kind:   message.CHANGE,
 		Errors: make([]error, n),
-		// An element for which this returns no company is sent on its own, by Single.
+		// An element for which this returns the zero Target is sent on its own, by Single.
 		Element: func(i int, x *message.Element) (to batch.Target, err error) {
 			c := &changes[i]
 			if c.stored == nil { // prepare failed: the single put reports why, or succeeds with a newer schema
@@ -161,7 +161,8 @@ func putBatch(
 	}
 	failed := plan.Run(ctx, st, prepareAndGroup)
 
-	// Report that the whole table is missing only if every put failed with Missing. Otherwise the caller needs the error of each.
+	// If every put failed with Missing, the whole table may be missing. After any other result, including success, some puts may
+	// have been applied, so the caller needs the error of each.
 	mayHaveApplied := slices.ContainsFunc(plan.Errors, func(err error) bool { return !isMissing(err) })
 	if mayHaveApplied {
 		return failed
@@ -273,7 +274,7 @@ func getBatch(
 	plan := batch.Plan[*kv.Store]{
 		Kind:   message.GET,
 		Errors: errs,
-		// An element for which this returns no company is sent on its own, by Single.
+		// An element for which this returns the zero Target is sent on its own, by Single.
 		Element: func(i int, x *message.Element) (to batch.Target, _ error) {
 			stored, err := encodeKey(s, i)
 			// Only a namespace has a Pager. The newest version of a document may be in a cache, which only single requests read.

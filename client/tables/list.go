@@ -217,8 +217,8 @@ again:
 			if err != nil {
 				return nil, nil, err
 			}
-			size += len(row.Value) // JSON can be much longer than the stored value
-			if size > kv.MaxPageBytes && len(rows) > 0 {
+			size += len(row.Value)                       // JSON can be much longer than the stored value
+			if size > kv.MaxPageBytes && len(rows) > 0 { // the first row is always returned, so that the listing advances
 				return rows, x.Key, nil
 			}
 			rows = append(rows, row)

@@ -32,7 +32,7 @@ func (r Ref[V]) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
 func (r *Ref[V]) UnmarshalText(b []byte) error {
 	const digits = 2 * sha256.Size
 	var key [sha256.Size]byte
-	n, err := hex.Decode(key[:], b[:min(len(b), digits)])
+	n, err := hex.Decode(key[:], b[:min(len(b), digits)]) // longer input would overrun key; it is rejected below
 	null := len(b) == 0
 	complete := n == len(key) && len(b) == digits
 	if err != nil || !(null || complete) {
@@ -72,7 +72,8 @@ func (r *Ref[V]) UnmarshalCBOR(b []byte) error {
 // refBinder is implemented by *Ref of every type.
 type refBinder interface{ bindTo(tc *TableClient) }
 
-// bindTo gives a decoded reference, which has only a key, the Content through which Get loads its object.
+// bindTo gives a decoded reference, which has only a key, the Content through which Get loads its object. The reference stays
+// unbound if the client has no Content for the type V.
 func (r *Ref[V]) bindTo(tc *TableClient) {
 	if c, ok := tc.contents.Load(reflect.TypeFor[V]()); ok {
 		r.content = c.(*Content[V])

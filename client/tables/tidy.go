@@ -106,7 +106,8 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 			return err
 		}
 
-		// Change the version of each upload's first chunk. An upload that is still running then fails its check.
+		// Change the version of each upload's first chunk, which is always one of its probes. An upload that is still running then
+		// fails its check.
 		for _, chunk := range chunks {
 			index := binary.BigEndian.Uint32(chunk.Key[len(chunk.Key)-4:]) // chunkKey ends with the index
 			if index != 0 {
@@ -125,7 +126,7 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 		}
 
 		for _, chunk := range chunks {
-			if _, err := st.Put(ctx, s, chunk.Key, nil, 0, kv.AnyVersion); err != nil {
+			if _, err := st.Put(ctx, s, chunk.Key, nil, 0, kv.AnyVersion); err != nil { // a nil value deletes the key
 				return err
 			}
 			removed++
@@ -199,7 +200,7 @@ func scanRange(
 	r kv.Range,
 	keep func(message.Row) bool,
 ) (all []message.Row, err error) {
-	for r.From != nil {
+	for r.From != nil { // page.Next is nil after the last page
 		page, err := st.ListRange(ctx, s, r, kv.ListOptions{Limit: st.PageKeys(kv.MaxPage)})
 		if err != nil {
 			return nil, err

@@ -103,7 +103,7 @@ func (t *Table[K, V]) RemovePrefix(ctx context.Context, prefix ...any) (uint64, 
 
 // decodeKey is the inverse of storedKey.
 func decodeKey[K any](s *kv.Schema, stored []byte) (key K, err error) {
-	columns, err := s.KeyCodec.Decode(stored[len(s.Prefix)+1:])
+	columns, err := s.KeyCodec.Decode(stored[len(s.Prefix)+1:]) // skips the table's ID and the byte of the key space
 	if err != nil {
 		return key, err
 	}
@@ -149,7 +149,7 @@ func prefixSelector[K any](prefix []any) selector {
 		columns := make([]any, len(prefix))
 		for i, x := range prefix {
 			column, ok := columnOf(reflect.ValueOf(x))
-			if !ok && x != nil {
+			if !ok && x != nil { // nil is allowed: it makes the column before it match exactly (see Scan)
 				return kv.Range{}, message.Errorf(message.InvalidArgument,
 					"column %d of the prefix has the type %T: expected a string, an integer that fits in int64, or []byte", i+1, x)
 			}

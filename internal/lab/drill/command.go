@@ -273,7 +273,8 @@ func ParseCommand(line string) (Command, error) {
 	return c, nil
 }
 
-// parseOptions parses --wipe, --power, --machine and --for, and returns the remaining words.
+// parseOptions parses --wipe, --power, --machine and --for, and returns the remaining words. An option that is repeated or does
+// not apply to the verb matches none of the first cases, and is reported as invalid.
 func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 	var rest []string
 	for i := 0; i < len(words); i++ {
@@ -374,7 +375,7 @@ func (c *Command) parseGroups(s string) error {
 			c.Inward = true
 			continue
 		}
-		if p == "@rest" && i == len(parts)-1 && !c.Inward {
+		if p == "@rest" && i == len(parts)-1 && !c.Inward { // in @rest>@rest, the second fails below as an invalid target
 			c.Rest = true
 			break
 		}

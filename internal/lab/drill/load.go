@@ -187,7 +187,7 @@ func (l *load) run(ctx context.Context, stop <-chan struct{}) {
 	//
 	// MayLoseLeader opens a window: a period in which the workloads excuse the losses that a deposed leader or an ended lease
 	// can cause. A busy machine can cause those at any time, so one window is always open. But Settle handles only the history
-	// before the open window. Each round therefore opens a new window, and then closes the previous one.
+	// before the open window. Each round therefore opens a new window, and then closes the previous one. The last one stays open.
 	endWindow := l.set.MayLoseLeader()
 	for sleepUnlessStopped(ctx, stop, settleEvery) {
 		endNextWindow := l.set.MayLoseLeader()

@@ -48,7 +48,7 @@ func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error
 	return nil
 }
 
-// takesOut reports whether the command stops a node or cuts it off.
+// takesOut reports whether the command stops a node or cuts it off. "kill all" is omitted, because DRILL2 exempts it.
 func (c Command) takesOut() bool {
 	return c.Verb == "kill" || c.Verb == "pause" || c.Verb == "partition" || c.Verb == "disk full"
 }

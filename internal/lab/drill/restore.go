@@ -189,9 +189,9 @@ func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []strin
 			"run `snap ls` to look for a snapshot of the heap from before the restore", id, err)
 		return nil, false
 	}
-	wrong := s.differs(ctx, id)
-	if wrong != "" {
-		s.report(history.Restoring, "after restoring snapshot %.8s, %s", id, wrong)
+	firstDifference := s.differs(ctx, id)
+	if firstDifference != "" { // go on, because the restore must be undone in any case
+		s.report(history.Restoring, "after restoring snapshot %.8s, %s", id, firstDifference)
 	}
 
 	// The undo snapshot must match what the heap contained before.
@@ -219,7 +219,7 @@ func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []strin
 		s.report(history.Restoring, "after restoring snapshot %.8s, %s; the snapshot was kept", there.Undo.ID, wrong)
 		return nil, false
 	}
-	s.result.Restored = wrong == ""
+	s.result.Restored = firstDifference == ""
 	return []string{there.Undo.ID, back.Undo.ID}, true
 }
 

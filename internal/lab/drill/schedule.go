@@ -51,7 +51,7 @@ const (
 // kindSpec describes how to plan a kind of fault.
 type kindSpec struct {
 	kind      Kind
-	out       int                                      // nodes that it takes out
+	out       int                                      // nodes that it takes out; 0 for Majority, which DRILL2 exempts
 	links     bool                                     // needs two nodes
 	exclusive bool                                     // allowed only while no other node is out (DRILL3)
 	revives   bool                                     // ends with a revive, which takes time
@@ -122,7 +122,7 @@ func ParseKinds(list string) ([]Kind, error) {
 			}
 		}
 
-		if slices.Contains(kinds, k) {
+		if slices.Contains(kinds, k) { // a plain repetition is ignored, but a second weight would be ambiguous
 			if weighted {
 				return nil, message.Errorf(message.InvalidArgument, "%s is listed twice in %s", k, message.Quote(list))
 			}
@@ -328,7 +328,8 @@ func (p Plan) specs() ([]kindSpec, error) {
 			return nil, message.Errorf(message.InvalidArgument, "%s requires at least two nodes; remove it from --faults", r.kind)
 		}
 
-		// On a cluster that tolerates no failure, Power hits all nodes. Signed registers have their own tolerance for lies.
+		// Two kinds are allowed even on a cluster that tolerates no failure: Power, which then hits all nodes, and Lie if signed
+		// registers tolerate liars.
 		exempt := r.kind == Power || (r.kind == Lie && p.Liars != 0)
 		if r.out > p.Minority() && !exempt {
 			return nil, message.Errorf(message.InvalidArgument,

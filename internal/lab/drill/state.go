@@ -17,7 +17,7 @@ type State struct {
 // activeFault is a fault that has not ended.
 type activeFault struct {
 	command Command
-	out     []message.NodeID // nodes that it makes, or may make, unavailable
+	out     []message.NodeID // nodes that it makes, or may make, unavailable; here a lying node counts as out too
 	ends    time.Duration    // when it expires; 0 means never
 }
 
@@ -49,6 +49,7 @@ func (s *State) Do(at time.Duration, c Command) {
 	case "node remove":
 		n := c.Nodes[0].Node
 		s.nodes = slices.DeleteFunc(s.nodes, func(x message.NodeID) bool { return x == n })
+		// The removed node's own faults end with it.
 		s.active = slices.DeleteFunc(s.active, func(a activeFault) bool {
 			return len(a.command.Nodes) == 1 && a.command.Nodes[0].Node == n
 		})
@@ -120,7 +121,7 @@ func (s *State) outOf(c Command) []message.NodeID {
 	return nil
 }
 
-// onlyLostPower reports whether a node is down by a power failure, and nothing else has harmed its files.
+// onlyLostPower reports whether a node is down by a power failure, and its files have not been corrupted since.
 func (s *State) onlyLostPower(n message.NodeID) (only bool) {
 	for _, a := range s.active {
 		if c := a.command; c.targets(nodeRef(n)) {

@@ -36,7 +36,7 @@ func (w *world) allocateShared() bool {
 	sizes := []uint64{64, 128, slices.Max(c.freeSpace) + message.PageSize} // the last one fits into no single company
 	for i, size := range sizes {
 		w.allocateSharedOne(c, i, size)
-		if !w.run(func() bool { return len(w.shared) > i }) {
+		if !w.run(func() bool { return len(w.shared) > i }) { // each earlier allocation has added one cell
 			return false
 		}
 	}
@@ -118,7 +118,7 @@ func (c *client) useCell(x *cell) {
 	c.cell(x, r, c.timeout())
 }
 
-// recent returns a likely value of the word: the last one written or read in the history.
+// recent returns a likely value of the word, so that some swaps succeed: the last one written or read in the history.
 func (x *cell) recent(w *world) uint64 {
 	for i := len(w.history) - 1; i >= 0; i-- {
 		if r := &w.history[i]; r.about == x.name {
@@ -175,7 +175,7 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 			w.fail("SIM9", x.name, "%s tried to %s and got %s: %s", c.name, r.describe(), a.Status, a.Text)
 		default:
 			r.ret = w.stamp()
-			r.out = a.WordReply().Old // the previous value, for a swap or an addition
+			r.out = a.WordReply().Old // the previous value, for a swap or an addition; a read's value is in Data instead
 			r.swapped = a.WordReply().Changed
 			if r.kind == opRead {
 				r.out = decodeWord(a.Data)

@@ -94,7 +94,7 @@ func (c *client) useEdits() {
 	c.s.do(p.company, p.editMessage(e), c.timeout(), func(a *message.Message, _ bool) {
 		if a == nil {
 			w.unknown++
-		} else if a.Status == message.Done {
+		} else if a.Status == message.Done { // after any other status, the outcome stays maybeApplied
 			*result = applied
 			if a.ChangeReply().Version <= seen {
 				w.fail("SIM16", aboutEdits, "edit %s created version %d, but a client had already seen version %d before the edit began",
@@ -146,7 +146,7 @@ func (w *world) checkEdits(c *client) {
 func (w *world) checkEditedDoc(p *editedDoc, a *message.Message) {
 	present := map[string]bool{}
 	if a.GetReply().Version > 0 { // the document exists
-		s, err := document.ParseStored(a.Data[:a.Size])
+		s, err := document.ParseStored(a.Data[:a.Size]) // the value is the first Size bytes of the reply
 		if err != nil {
 			w.fail("SIM16", aboutEdits, "cannot read the document in company %s: %v", p.company, err)
 			return

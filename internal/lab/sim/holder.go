@@ -27,7 +27,7 @@ type holder struct {
 	session   uint64                                 // identifies the node's process to the companies; see node.session
 	maxIndex  map[message.CompanyID]uint64           // by company, the highest log index in any reply
 	running   map[requestID][]func(*message.Message) // for each write in progress, its reply function and those of its duplicates
-	tried     map[requestID]bool                     // has each write that was offered to the cache; true if the cache absorbed it
+	tried     map[requestID]bool                     // the writes that were offered to the cache; true once it has absorbed one
 	releasing []pendingRelease                       // leases to release once their dirty data is written back
 	syncing   []pendingSync                          // clients' requests to write a cell back, which wait until it is clean
 	released  []message.Lease                        // released leases, whose writes must not be lost any more
@@ -144,7 +144,7 @@ func (h *holder) flushForLease(q *cache.LeaseRequest, try int, then func(ready b
 	pieces, ready := h.cache.ReadyToRequest(q)
 	if len(pieces) > 0 {
 		h.flush(pieces, func(bool) {})
-		_, ready = h.cache.ReadyToRequest(q)
+		_, ready = h.cache.ReadyToRequest(q) // the flush has changed the cache's state
 	}
 	if ready || try == 20 {
 		then(ready)
@@ -236,8 +236,10 @@ func (h *holder) handle(x *cell, m *message.Message, writeBack bool, reply func(
 		}
 		delete(h.running, key)
 	}
-	if writeBack && !isRetry { // a retry that the cache does not have may already be in the log, so it must go there again
-		h.tried[key] = false
+	// Only a first attempt may be absorbed. A retry that the cache does not have may already be in the log, so it must go there
+	// again, where it is recognized as a duplicate.
+	if writeBack && !isRetry {
+		h.tried[key] = false // offered, but not absorbed yet
 		h.absorb(x, m, end)
 		return
 	}

@@ -26,7 +26,8 @@ type localCopy interface {
 	rev() uint64
 	// settled reports whether the cluster has all local changes.
 	settled() bool
-	// needsFullRead reports whether the copy needs the whole document.
+	// needsFullRead reports whether the copy needs the whole document. Only a rebasedCopy ever does: when its edit is acknowledged,
+	// but it has not received a revision that includes the edit.
 	needsFullRead() bool
 }
 
@@ -157,7 +158,7 @@ func (p rebasedCopy) answered(id string, rev uint64, _ *document.Report) localCo
 }
 
 func (p rebasedCopy) heard(e *watch.Event, s *document.Stored) localCopy {
-	if s == nil || e.State.Rev < p.seen {
+	if s == nil || e.State.Rev < p.seen { // the event has no document, or an older one than the copy has seen
 		return p
 	}
 	p.seen = e.State.Rev

@@ -29,7 +29,7 @@ type registerMover struct {
 // moveRegisters advances the membership change in progress, if there is one.
 func (n *node) moveRegisters() {
 	c := n.dir.Registers
-	if len(c.Next) == 0 { // Next has the new members, so no change is in progress
+	if len(c.Next) == 0 { // no change is in progress; during one, Next has the new members
 		n.mover = nil
 		return
 	}
@@ -120,7 +120,8 @@ func (m *registerMover) list(x message.Member, rows []registers.Entry) {
 	m.copies = []*registers.Operation{} // not nil, even if no register moves
 	for i, r := range m.listedRegisters() {
 		if g := w.replicasOf(m.config, r); len(g) == 2 { // the register moves
-			// The sequence number combines the epoch and the position, so that each copy has its own ID.
+			// The sequence number combines the epoch and the position, so that each copy has its own ID. 1<<32 keeps it apart from
+			// the numbers of a session's ordinary register operations, which count from 1.
 			id := registers.OpID{Client: m.n.self.id, Seq: 1<<32 + m.config.Epoch<<8 + uint64(i)}
 			call := registers.Call{ID: id, Register: r, Epoch: m.config.Epoch, Groups: g}
 			m.copies = append(m.copies, registers.NewCopy(call))
@@ -183,7 +184,7 @@ func (m *registerMover) finishIfCopied() {
 		if succeeded(a) {
 			m.n.w.count(statRegistersMoved)
 		}
-		if m.n.mover == m {
+		if m.n.mover == m { // if the report has failed, the next tick starts a new mover
 			m.n.mover = nil
 		}
 	})

@@ -51,8 +51,8 @@ func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64
 	return r
 }
 
-// send sends requests to the replicas, and ends the run if the operation is done. During faults it withholds some requests until
-// the next resend, so that replicas receive them at very different times.
+// send sends requests to the replicas, and ends the run if the operation is done. During faults, if there are more than two
+// requests, it withholds some until the next resend, so that replicas receive them at very different times.
 func (r *quorumRun) send(out []registers.Request) {
 	w := r.s.w
 	for _, q := range out {

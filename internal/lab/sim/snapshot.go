@@ -27,7 +27,7 @@ type snapshotWorkload struct {
 
 	// Both maps hold the hash that the first owner computed, with which buildTrees compares all later ones.
 	trees    map[cut]image.Name // the whole chunk tree of a cut
-	memories map[cut]image.Name // its subtree for the memory; the keys have index 0, so both cuts of a freeze share one
+	memories map[cut]image.Name // its subtree for the memory; cut.index is always 0 here, so both cuts of a freeze share an entry
 	attempts uint64             // snapshots started; it also serves as the latest one's token
 }
 
@@ -81,7 +81,7 @@ func (s *snapshotWorkload) allocate(id int) {
 // count adds 1 to word i, and then continues with the next word, in a loop until the faults end.
 func (s *snapshotWorkload) count(i int) {
 	finished := s.w.now > faultsEndAt && i == 0 // stop only between two rounds
-	if len(s.words) < 2 || finished {
+	if len(s.words) < 2 || finished {           // a single word cannot show an inconsistency between companies
 		return
 	}
 
@@ -241,6 +241,7 @@ func (s *snapshotWorkload) check(token uint64) {
 		all = append(all, n)
 	}
 
+	// The words must not increase from one to the next, and the last may be at most 1 behind the first.
 	descending := slices.IsSortedFunc(all, func(x, y uint64) int { return int(int64(y - x)) })
 	if !descending || all[0] > all[len(all)-1]+1 {
 		s.w.fail("SIM14", "", "snapshot %d is inconsistent: the counters never held %v at the same time", token, all)

@@ -125,7 +125,7 @@ func (w *world) chooseScenario() {
 	nodes := 3 + rng.IntN(3)
 	companies := 2 + rng.IntN(2)
 	if w.faults&Wide != 0 {
-		companies++ // the shared allocations fill one
+		companies++ // an extra company, because the shared allocations fill one
 	}
 	settings := message.Settings{
 		Nodes:            nodes,
@@ -137,7 +137,7 @@ func (w *world) chooseScenario() {
 	w.cfg.Clients = cmp.Or(w.cfg.Clients, 2+rng.IntN(4))
 	w.cfg.Ops = cmp.Or(w.cfg.Ops, max(1, 150/w.cfg.Clients))
 	if w.faults&(Bank|Edits|Documents) != 0 {
-		settings.Memory *= 6 // key values reserve space in each company
+		settings.Memory *= 6 // these classes store keys, whose values reserve space in each company
 	}
 
 	w.plan = ring.Plan(settings, nil)

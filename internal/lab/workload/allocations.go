@@ -39,8 +39,8 @@ func (s *scenario) fill(b block) {
 	s.step(newHTTP("POST /v1/transactions").withBody(`{"do":[{"write":{"address":"%s","value":%q}}]}`, b.address, b.content))
 }
 
-// free frees a block, using each of three APIs in turn. It does so even if the scenario has ended, unless a rollback may already
-// have freed the block.
+// free frees a block, using each of three APIs in turn. It does so even if the scenario has ended. But after a rollback, which may
+// already have freed the block, step sends nothing.
 func (s *scenario) free(b block) {
 	if b.address == 0 { // the block was never allocated
 		return
@@ -167,7 +167,7 @@ func repeatedMalloc(s *scenario) {
 	const overHTTP = false
 	by := s.newCaller(q, overHTTP, s.rng)
 	first, err := s.send(q, by, s.rng)
-	for i := 0; i < 8 && err == nil && by.key != ""; i++ {
+	for i := 0; i < 8 && err == nil && by.key != ""; i++ { // without a key, a repeat would allocate another block
 		s.linger()
 		s.repeat(q, by, s.since, first, s.rng) // reports a finding unless it gets the same address again
 	}
@@ -207,7 +207,7 @@ func renaming(s *scenario) {
 	s.expect(found == second.address, "the name leads to %s instead of %s", found, second.address)
 
 	s.free(second)
-	s.step(lookUp, message.InvalidArgument, message.NotAllocated)
+	s.step(lookUp, message.InvalidArgument, message.NotAllocated) // the lookup must fail, with either code
 }
 
 // snapshots takes a snapshot, reads it, saves it as a file, removes it, and loads the file. It accepts that the new snapshot is

@@ -460,6 +460,6 @@ func (r *run) storedIn(ctx context.Context, h *client.Heap, c *cell, company mes
 		home, err := h.TablePlace(ctx, r.object, c.name)
 		return home == company, err
 	}
-	// A recovery does not affect registers, and cells of the remaining kinds roam, except locks.
+	// Of the remaining kinds, registers are unaffected by a recovery, locks are all in lockCompany, and the others roam.
 	return c.kind == lockCell && company == lockCompany, nil
 }

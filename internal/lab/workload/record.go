@@ -82,11 +82,13 @@ func (r *run) recordInCell(q *request, op history.Op, x delivery, i int) {
 	if q.changes() {
 		r.recordOtherEffects(c, op, q.extraEffects+len(losses))
 	}
+	// Two kinds of answers match neither case below, and are not recorded: a read during a loss, which may have seen a value that
+	// was then lost, and a refusal that says nothing about the cell.
 	mayBeLost := len(losses) > 0 && q.changes()
 	switch {
 	case failed || mayBeLost:
 		c.ops = append(c.ops, optional(op))
-	case len(losses) == 0 && q.refusals[x.reply.code] != noEffect: // the answer is reliable, and says something about the cell
+	case len(losses) == 0 && q.refusals[x.reply.code] != noEffect:
 		c.add(q.completed(op, x.reply, i), x.reply.version)
 	}
 }
@@ -117,7 +119,7 @@ func (r *run) recordOtherEffects(c *cell, op history.Op, n int) {
 	for _, w := range r.overlapping(c, op, history.Restore) {
 		undone := optional(op)
 		undone.Return = min(op.Return, w.end)
-		if w.repeats == 0 { // a single restore: this effect can only have come before it
+		if w.repeats == 0 { // there was a single restore, so the checker may place this copy only before it
 			undone.Before = w.call
 		}
 		c.ops = append(c.ops, undone)

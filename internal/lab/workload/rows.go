@@ -137,7 +137,7 @@ func countRows(r *run, c *cell, _ *rand.Rand) *request {
 		switch int(n) {
 		case 0:
 			return reply{}
-		case max(1, c.size/2): // correct for every number but 0
+		case max(1, c.size/2): // every number but 0 has this many keys, so the count does not say which it is
 			return inconclusive()
 		}
 		return reply{torn: fmt.Sprintf("%d rows instead of %d", n, max(1, c.size/2))}

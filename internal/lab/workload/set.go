@@ -221,6 +221,7 @@ func (s *Set) Upgraded(ctx context.Context) error {
 			tried:    map[variant]bool{},
 		}
 		r.recreated = time.Now() // delays the first drop of its table
+		// create ignores the context of the attempt, because it needs a longer timeout than Config.Timeout.
 		if err := s.retry(ctx, func(context.Context) error { return r.create(ctx) }); err != nil {
 			return fmt.Errorf("set up the workload %q: %w", f.name, err)
 		}
@@ -318,7 +319,7 @@ func (r *run) draw(rng *rand.Rand) *request {
 		// While a leader may be lost, admit refuses changes of some cells, so that reads can show that those cells lose nothing.
 		// A request for the first cell is never refused, so that some changes always continue.
 		if fits && r.admit(q, c == r.cells[0]) {
-			q.reserve(1)
+			q.reserve(1) // counts the request as open on its cells
 			return q
 		}
 	}

@@ -108,7 +108,7 @@ func put(r *run, c *cell, name string, when uint64, ttl time.Duration) *request 
 	op := history.Op{Do: history.Write, Arg: v, Blind: true}
 	change := client.TxChange{Kind: client.TxPut, Data: decimal(v), TTL: ttl}
 	q := r.keyRequest(name, c, op, change, when)
-	q.refusals[message.Missing] = noEffect // it says nothing about the key's value
+	q.refusals[message.Missing] = noEffect // replaces keyRequest's default, because here it says nothing about the key's value
 	return q
 }
 
@@ -245,7 +245,8 @@ func removePrefix(r *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// recreateTable drops the table and creates it again, so that other clients have an outdated schema in their caches.
+// recreateTable drops the table and creates it again, so that other clients have an outdated schema in their caches. It needs
+// DedupFormat, because only then do changes of the directory have idempotency keys, without which a retry could drop the new table.
 func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
 	if time.Since(r.recreated) < recreateEvery || r.clusterFormat.Load() < message.DedupFormat {
 		return nil

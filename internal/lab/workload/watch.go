@@ -85,14 +85,14 @@ func (r *run) receive(w *watcher, e event) {
 	r.counts.Events++
 	wrong := w.apply(e)
 	isPermanent := func(c *cell) bool { return c.permanent && c.name == path.Base(e.name) } // a document's name has its namespace
-	// After a removal, w.last has the version that was removed.
+	// After a removal, w.last has the version that was removed. It is 0 if the watcher has never seen the key or document exist.
 	removesExisting := e.gone() && w.last[e.name].version != 0
 	if removesExisting && intact && slices.ContainsFunc(r.cells, isPermanent) {
 		wrong = "although nothing removes it"
 	}
 	r.mu.Unlock()
 
-	if wrong != "" && !e.stale {
+	if wrong != "" && !e.stale { // an event that is marked as stale may be out of date
 		r.addFinding(history.Stale, "the %s received the event %q for version %d of %s %s",
 			w.name, e.kind, e.version, e.name, wrong)
 	}
@@ -281,7 +281,7 @@ func (r *run) awaitWatchers(ctx context.Context) {
 		err := r.retry(ctx, func(ctx context.Context) error { return r.checkCopy(ctx, w) })
 		if err != nil {
 			r.addFinding(history.Lost, "the %s did not reach the final state: %v", w.name, err)
-		} else if missed := r.missedEdits(w); missed != nil && !r.rolledBack(0) {
+		} else if missed := r.missedEdits(w); missed != nil && !r.rolledBack(0) { // a rollback may have undone those edits
 			r.addFinding(history.Lost, "the %s was never told of the acknowledged %s", w.name, strings.Join(missed, ", "))
 		}
 	}

@@ -197,12 +197,12 @@ func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 	cfg := node.Config{
 		ID:          id,
 		Settings:    c.Settings,
-		Hosts:       make([]string, c.Settings.Nodes),
+		Hosts:       make([]string, c.Settings.Nodes), // the initial nodes' hosts, which have no names here
 		Dir:         c.Dir(id),
 		Listener:    l,
 		Log:         slog.New(slog.DiscardHandler),
 		Peers:       c.Peers(),
-		Debug:       c.cfg.HTTP,
+		Debug:       c.cfg.HTTP, // serves profiles over HTTP
 		Memory:      c.Memory,
 		Incarnation: c.wipes[id],
 		Join:        c.wipes[id] > 0, // a node with a new disk joins the existing cluster instead of founding one
@@ -250,7 +250,7 @@ func (c *Cluster) Address(id message.NodeID) string { return c.Nodes[id].Status(
 func (c *Cluster) Announce() {
 	peers := c.Peers()
 	for _, n := range c.Nodes {
-		n.SetPeers(peers, nil)
+		n.SetPeers(peers, nil) // nil: no node is reported dead
 	}
 }
 

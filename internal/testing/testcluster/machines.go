@@ -132,7 +132,7 @@ func (c *Cluster) Impostor() *Cluster {
 	cfg := c.cfg
 	cfg.Network = c.Network
 	other := create(c.T, cfg)
-	other.machines = maps.Clone(c.machines)
+	other.machines = maps.Clone(c.machines) // so that Restart uses the hosts of c
 	for id := range message.NodeID(cfg.Nodes) {
 		other.Restart(id)
 	}

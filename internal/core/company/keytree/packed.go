@@ -37,7 +37,7 @@ func (p *packed) search(key []byte) (i int, found bool) {
 		return 0, false
 	}
 
-	// A key without the common prefix comes before or after all keys.
+	// A key without the common prefix comes before or after all keys. One that is only a part of the prefix compares as less.
 	data, bounds := p.data, p.bounds
 	shared := min(len(key), int(bounds[0]))
 	if order := bytes.Compare(key[:shared], data[:bounds[0]]); order < 0 {
@@ -108,13 +108,14 @@ func (p *packed) remove(i, end int) {
 		p.data = slices.Clone(p.data)
 	}
 
-	for k := i + 1; k < len(p.bounds)-n; k++ {
+	for k := i + 1; k < len(p.bounds)-n; k++ { // the later bounds move down by n places, and by the bytes removed
 		p.bounds[k] = p.bounds[k+n] - (to - from)
 	}
 	p.bounds = p.bounds[:len(p.bounds)-n]
 }
 
-// slice copies the keys from one position up to another, which must be greater, with the longest possible prefix.
+// slice copies the keys from one position up to another, which must be greater, with the longest possible prefix. The keys are
+// sorted, so all of them share what the first and the last share.
 func (p *packed) slice(from, to int) packed {
 	return p.repack(from, to, len(p.prefix())+commonLength(p.suffix(from), p.suffix(to-1)))
 }

@@ -24,7 +24,7 @@ func (n *node) recount() {
 	}
 }
 
-// Count returns the number of keys in [from, before), in logarithmic time.
+// Count returns the number of keys in [from, before), in logarithmic time. It is 0 if before is less than from.
 func (t *Tree) Count(from, before []byte) uint64 { return uint64(max(t.rank(before)-t.rank(from), 0)) }
 
 // rank returns the number of keys that are less than key.
@@ -43,6 +43,7 @@ func (t *Tree) rank(key []byte) (rank int) {
 
 // HasOverdue reports whether a key in [from, before) has expired at now, in logarithmic time.
 func (t *Tree) HasOverdue(from, before []byte, now uint64) bool {
+	// Count excludes an empty or reversed range, and a nil before, which hasOverdue would take for no bound.
 	return t.Count(from, before) > 0 && t.root.hasOverdue(from, before, now)
 }
 
@@ -53,8 +54,8 @@ func (n *node) hasOverdue(from, before []byte, now uint64) bool {
 		if deadline == 0 || deadline > now {
 			continue
 		}
-		// A child's overdue key may be outside the range, so the search descends. Only the first and last child need the bounds,
-		// so for the others, the function only passes nil, which is no bound.
+		// The overdue key of a child may be outside the range, so the search descends. from applies only to the first child, and
+		// before only to the last.
 		if n.isLeaf() || n.children[i].hasOverdue(only(i == first, from), only(i == end-1, before), now) {
 			return true
 		}

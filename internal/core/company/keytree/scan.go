@@ -51,7 +51,7 @@ func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (st
 		a.Data = message.AppendTally(nil, t)
 		stop = t.Next
 	} else {
-		count, stop = s.listRows(a, x, mode, m.Size) // Size limits the bytes of all values together
+		count, stop = s.listRows(a, x, mode, m.Size) // m.Size, unlike x.Size, limits the bytes of all values together
 	}
 
 	message.Set(a, message.ScanPage{
@@ -84,7 +84,7 @@ func (s Source) listRows(
 	var value []byte
 	last := bytes.Clone(x.Key) // the key of the last row
 	s.Range(x.Key, x.Last, func(key []byte, e Entry) bool {
-		// The size of the reply never ends it before the second row.
+		// Neither the size of the reply nor MaxRows ends it before the second row. A MaxRows of 0 therefore never matches.
 		replyFull := count > 1 && (len(a.Data) > scanBytes || count == s.MaxRows)
 		if count == x.Size || replyFull {
 			stop = after(last)
@@ -161,7 +161,7 @@ func (v *View) Rows(from []byte) (rows []byte, more bool) {
 	var count uint64
 	v.source.Range(from, v.before, func(key []byte, e Entry) bool {
 		full := uint64(len(rows))+e.Size() > viewBytes || count == v.source.MaxRows
-		more = count > 0 && full
+		more = count > 0 && full // the first row is always returned, so a MaxRows of 0 never ends the reply
 		if more {
 			return false
 		}

@@ -107,7 +107,7 @@ func (r *reading) readLeaf(p *parsed) (more bool, err error) {
 // childFor returns the last child of a list that begins at or before a key, or the first child.
 func (s *Stored) childFor(list *parsed, key []byte, depth int) (int, error) {
 	low, high := 0, len(list.children)-1
-	for low < high && len(key) > 0 {
+	for low < high && len(key) > 0 { // an empty key is before all others, so it needs no search, and no fetch
 		middle := (low + high + 1) / 2
 
 		// Descend to the first leaf below the middle child.
@@ -143,7 +143,7 @@ func (s *Stored) get(names []image.Name, depth int) (*parsed, error) {
 		return nil, err
 	}
 
-	if s.cached > cacheBytes {
+	if s.cached > cacheBytes { // evict before adding, so that the chunks just fetched are in the cache
 		clear(s.cache)
 		s.cached = 0
 	}

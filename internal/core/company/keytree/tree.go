@@ -84,7 +84,7 @@ func (t *Tree) part(n *node, from, to int) (part *node) {
 		}
 		part.recount()
 	}
-	if n.deadline != 0 {
+	if n.deadline != 0 { // otherwise no key of n expires, and the search can be skipped
 		part.deadline = part.earliest()
 	}
 	t.bytes += part.bytes()
@@ -343,7 +343,7 @@ func (t *Tree) merge(parent *node, i int) {
 	left.entries = append(left.entries, right.entries...)
 	left.children = append(left.children, right.children...)
 	left.deadline = earlier(left.deadline, right.deadline)
-	left.count = left.count + right.count
+	left.count = left.count + right.count // 0 in leaves
 
 	parent.keys.remove(i+1, i+2)
 	parent.children = slices.Delete(parent.children, i+1, i+2)
@@ -427,7 +427,7 @@ func (n *node) unchanged(since uint64, from, before []byte) bool {
 		return n.generation <= since
 	}
 	first, end := n.span(from, before)
-	for _, child := range n.children[first:max(first, end)] {
+	for _, child := range n.children[first:max(first, end)] { // end is less than first if the range is reversed
 		if !child.unchanged(since, from, before) {
 			return false
 		}

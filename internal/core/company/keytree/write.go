@@ -154,6 +154,7 @@ func (b *builder) add(c *chunk) {
 	n := len(b.open[c.level])
 	hash := xxhash.Sum64(c.before) >> (listBits * c.level % 64)
 	hashEndsList := n > 1 && hash%(1<<listBits) == 0
+	// An incomplete chunk comes from finish, which ends the lists itself. A list that contains one must not count as complete.
 	if c.complete && (n >= maxChildren || hashEndsList) {
 		b.endList(c.level, true)
 	}

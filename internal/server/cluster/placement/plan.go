@@ -133,7 +133,7 @@ func (s membershipChanges) stuck(d *message.Directory, now time.Time) func(messa
 		at := slices.IndexFunc(c.Owners, func(o message.Owner) bool { return o.Joining || o.Leaving })
 		if at < 0 {
 			delete(s, c.ID)
-		} else if r := c.Owners[at].Replica; s[c.ID].replica != r {
+		} else if r := c.Owners[at].Replica; s[c.ID].replica != r { // another change than last time, so its time starts now
 			s[c.ID] = membershipChange{r, now}
 		}
 	}

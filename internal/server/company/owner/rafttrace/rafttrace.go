@@ -95,7 +95,7 @@ func (t *Tracer) Describe(m *pb.Message) trace.Event {
 		e.Kind = trace.Append
 		e.Count = uint64(len(m.Entries))
 		e.Commit = g.index(m.Commit)
-		e.Index = g.index(m.LogIndex + e.Count)
+		e.Index = g.index(m.LogIndex + e.Count) // the last entry that is sent
 		e.LogTerm = g.term(m.LogTerm)
 		if e.Count > 0 {
 			e.FirstTerm = g.term(m.Entries[0].Term)
@@ -286,7 +286,7 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 const maxSingleApplies = 8
 
 // Applying records that an entry with the given index and content is about to be applied. It is number i of n entries that are
-// applied together. If n is large, one event covers all of them.
+// applied together. If n is large, one event covers all of them. The same event is used if the first entry has no messages.
 func (t *Tracer) Applying(id message.CompanyID, index uint64, i, n int, b *message.Batch) {
 	switch {
 	case t == nil || !t.On():
