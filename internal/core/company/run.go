@@ -354,7 +354,7 @@ func (x *run) clampAllocated(reported uint64) int {
 	return min(max(n, x.next), x.end)
 }
 
-// settle applies SETTLE, which ends one run, or all runs of a node up to a session. The result's Value is the number of bytes freed.
+// settle applies SETTLE, which ends one run, or all runs of a node up to a session. It returns the bytes freed in Value.
 func (c *Company) settle(e *entry, m *message.Message) Result {
 	q := m.ClaimRequest()
 	if q.Run == 0 { // no single run is named

@@ -181,7 +181,8 @@ func (v *device) send() {
 	}
 	v.saved = next // so that the edit keeps its ID across a crash
 	v.sending = true
-	id := e.ID                                             // the copy knows the edit by this ID, even if the planted bug below changes e.ID
+	// The copy knows the edit as id, even if the planted bug below changes e.ID.
+	id := e.ID
 	e.Of = documentID                                      // the document that it is for
 	if v.unackedID == id && w.cfg.planted == editRenamed { // the planted bug gives a retry a new ID
 		e.ID = w.newID("g")

@@ -222,7 +222,7 @@ func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
 	return c, err
 }
 
-// inPlace compares an allocation that has the same blocks in both snapshots, so it needs only one of its two descriptions. It returns
+// inPlace compares an allocation that has the same blocks in both snapshots, so one of its two descriptions will do. It returns
 // a Change with only Pages and Differ set, and reads only the differing pages that the allocation does not cover entirely.
 func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
 	for _, k := range b.Blocks {

@@ -47,8 +47,8 @@ func (d *differ) tables(yield func(Change) error) error {
 	return nil
 }
 
-// pairTables matches tables by name, as users do. Tables with different types of keys (Table.Key) have nothing in common, and neither
-// do a table and a namespace. Such a pair is listed as a removal and then an addition, an order that the stable sort keeps.
+// pairTables matches tables by name, as users do. Tables with different types of keys (Table.Key) have nothing in common, and
+// neither do a table and a namespace. Such a pair is listed as a removal and then an addition; the stable sort keeps that order.
 func pairTables(from, to []message.Table) (all []*tableDiff) {
 	byName := map[string]*tableDiff{}
 	for i := range from {

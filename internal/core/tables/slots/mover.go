@@ -147,7 +147,7 @@ func (mv *Mover) repair(only message.CompanyID) error {
 }
 
 // reconcile reads the records of some companies, and merges them with the directory's slot map into the newest entry of each slot.
-// If the parameter only is 0, it stores the result in each of those companies that needs it. Otherwise it changes just that company.
+// If the parameter only is 0, it stores the result in each of those companies that needs it. Otherwise it changes just that one.
 func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyID) (err error) {
 	sides := make([]side, len(companies))
 	for i, c := range companies {

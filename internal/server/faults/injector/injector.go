@@ -149,7 +149,7 @@ func (in *Injector) current() state {
 	return in.state
 }
 
-// exchange sends this node's copy to all others, and merges their copies. It returns the outcome for each of them: an error, or nil.
+// exchange sends this node's copy to all others, and merges their copies. It returns the outcome for each: an error, or nil.
 func (in *Injector) exchange(ctx context.Context) map[message.NodeID]error {
 	ctx, cancel := wait.Within(ctx, exchangeTimeout)
 	defer cancel()
