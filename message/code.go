@@ -18,7 +18,7 @@ const (
 	NoSuchNode
 	AlreadyDead
 	AlreadyAlive
-	Unavailable // no majority is reachable at the moment
+	Unavailable // the request cannot be served at the moment, for example because no majority is reachable
 	Timeout
 	Unsupported
 	NotLeader  // retry at node Final, or at another owner

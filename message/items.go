@@ -363,7 +363,7 @@ func (k ItemKind) allows(flags byte) bool {
 	case itemMoved:
 		return k == SetKey || k == DropKey
 	}
-	return false
+	return false // an item cannot have both
 }
 
 // parseTimes decodes the fields that the flags in the kind byte announce: either the TTL, or the version and the deadline. It
@@ -398,6 +398,7 @@ func (i *Item) invalidReason() string {
 			return "a check of no bytes, of more than a message holds, or with a digest of another length"
 		}
 	case TakeBlock, FreeBlock:
+		// A TakeBlock names its reservation in Of. A FreeBlock must not have one.
 		hasReservation := !i.Of.IsZero()
 		needsReservation := i.Kind == TakeBlock
 		if i.Size == 0 || hasReservation != needsReservation {

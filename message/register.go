@@ -243,7 +243,7 @@ func (r Registers) Check() error {
 	return nil
 }
 
-// Clone returns a deep copy of the configuration.
+// Clone returns a copy of the configuration that shares only the layouts, which are never modified in place.
 func (r Registers) Clone() Registers {
 	r.Members = append([]Member(nil), r.Members...)
 	r.Next = append([]Member(nil), r.Next...)

@@ -39,7 +39,7 @@ func (m *Message) CASRequest() CASRequest { return CASRequest{Old: m.Size, New: 
 // WordReply is the reply to CAS or ADD.
 type WordReply struct {
 	Old     uint64 // the word before the operation
-	Changed bool   // false if a CAS found another number
+	Changed bool   // false if a CAS found another number; always true for ADD
 }
 
 func (v WordReply) Operands() Operands { return Operands{Value: v.Old, Size: oneIf(v.Changed)} }
@@ -111,7 +111,8 @@ func (m *Message) SettleAllRequest() SettleAllRequest {
 }
 
 // FreeRequest is a FREE. It is zero unless it comes from the node that allocated the block from a run. The company may not know of
-// that allocation yet, so the request then also reports the node's progress in the run, as a CLAIM does.
+// that allocation yet, so the request then also reports the node's progress in the run, as a CLAIM does. Run is in Length,
+// because the Token of a FREE identifies a lease.
 type FreeRequest struct {
 	Session   uint64 // of node Final
 	Run       uint64

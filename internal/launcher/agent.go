@@ -216,7 +216,7 @@ func (a *agentConn) read(
 			answer := a.pending[r.Number]
 			delete(a.pending, r.Number)
 			a.mu.Unlock()
-			if answer != nil {
+			if answer != nil { // nil if the caller has stopped waiting
 				answer <- r
 			}
 		default:

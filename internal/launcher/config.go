@@ -238,7 +238,7 @@ func (c Config) withDefaults() (Config, error) {
 
 // plainPath reports whether a path can be passed to a remote shell without quoting.
 func plainPath(s string) bool {
-	if s == "" || s[0] == '-' {
+	if s == "" || s[0] == '-' { // a leading "-" would be taken for an option
 		return false
 	}
 	needsQuoting := func(r rune) bool { return !isAlphanumeric(r) && !strings.ContainsRune("/._-+@,~", r) }
@@ -343,7 +343,7 @@ func (c *Config) learnDefaults() error {
 			c.Nodes, message.MaxReplicas, LearnNodes)
 	}
 
-	// Make plain registers tolerate the same failures as the company.
+	// Make plain registers tolerate the same failures as the company. If the company is on all nodes, so are the registers.
 	if c.Signed == nil || !*c.Signed {
 		replicas := c.Replicas
 		if replicas >= c.Nodes {
@@ -476,7 +476,7 @@ func (c *Config) addresses(id message.NodeID, host string, allLocal bool) (liste
 	return listen, http, nil
 }
 
-// bind returns the name or address on which a host's nodes listen.
+// bind returns the name or address on which a host's nodes listen. c.Listen takes effect through c.Bind, which listenOn sets.
 func (c *Config) bind(host string, allLocal bool) string {
 	switch {
 	case c.Bind != nil:
@@ -485,7 +485,8 @@ func (c *Config) bind(host string, allLocal bool) string {
 		return "127.0.0.1"
 	}
 
-	// Other hosts reach this machine at the address in the hostfile. That does not work for localhost, so use the host name.
+	// Other hosts must be able to reach the address. For this machine, an IP address in the hostfile is used as it is, unless it
+	// is a loopback address. A name might be localhost, so the machine's own host name replaces it.
 	ip := net.ParseIP(bareHost(host))
 	nameOrLoopback := ip == nil || ip.IsLoopback()
 	if isLocal(host) && nameOrLoopback {

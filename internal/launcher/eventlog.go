@@ -115,7 +115,7 @@ func (log *eventLog) addTransition(m *member, was, now observedState) {
 	case m.state == Alive:
 		log.add(m.since, message.NodeJoined, m.id, "")
 
-	// In the remaining cases, the node is starting.
+	// In the remaining cases, the node is starting. Its first start is not logged; NodeJoined follows when it is ready.
 	case was.wasAlive && now.incarnation > was.incarnation:
 		log.add(m.since, message.NodeRestarted, m.id, "with an empty disk")
 	case was.wasAlive:

@@ -62,7 +62,7 @@ type hostSlots struct {
 
 // add merges the slot counts of another line for the same host into s.
 func (s *hostSlots) add(entry hostSlots) {
-	s.slots = min(s.slots+entry.slots, math.MaxInt32)
+	s.slots = min(s.slots+entry.slots, math.MaxInt32) // capped, so that many lines cannot overflow the sum
 	s.explicit = s.explicit || entry.explicit
 	if entry.maxSlots > 0 && (s.maxSlots == 0 || entry.maxSlots < s.maxSlots) {
 		s.maxSlots = entry.maxSlots
@@ -79,7 +79,7 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 	index := map[string]int{}         // by lowercase name: the position in hosts
 
 	lines := bufio.NewScanner(text.NewReader(r)) // the reader handles a byte-order mark
-	lines.Buffer(nil, maxHostLine+len("\r\n"))
+	lines.Buffer(nil, maxHostLine+len("\r\n"))   // a longer line fits if its ending is shorter, hence the check below
 	lines.Split(scanAnyLine)
 	lineNumber := 0
 	for lines.Scan() {

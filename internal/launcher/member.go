@@ -340,7 +340,7 @@ func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
 	}
 }
 
-// killLater kills a node's process asynchronously. l.mu is held.
+// killLater kills a node's process asynchronously. It does nothing during Close, which stops all nodes anyway. l.mu is held.
 func (l *Launcher) killLater(a *agentConn, m *member) {
 	req := agentRequest{Do: opSignal, Node: m.id, Run: m.run, Signal: "KILL"}
 	if !l.closing {
@@ -404,7 +404,7 @@ func (l *Launcher) handleAgentExit(a *agentConn) {
 	l.mu.Lock()
 	notice := ""
 	if l.agents[a.host] == a { // otherwise it was never registered, or its exit has been handled
-		if !l.closing {
+		if !l.closing { // during Close, the exit is expected
 			delete(l.agents, a.host)
 			notice = fmt.Sprintf("the nodes on host %s are down, because its host agent exited", a.host)
 			if last := a.lastOutput.String(); last != "" {
@@ -426,7 +426,7 @@ func (l *Launcher) handleAgentExit(a *agentConn) {
 
 // sendPeers sends every node the addresses of all nodes, and the injected faults that affect it.
 func (l *Launcher) sendPeers() {
-	l.peersMu.Lock()
+	l.peersMu.Lock() // held until the lists are sent, so that an older list cannot overtake a newer one
 	defer l.peersMu.Unlock()
 
 	type update struct {

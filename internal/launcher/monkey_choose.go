@@ -116,6 +116,7 @@ func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words strin
 			continue
 		}
 
+		// A kill or a pause has been checked above. Any other fault is checked for each command, because it depends on the links.
 		for _, words := range p.commands(n, r, edges) {
 			if stopsProcess || r.CutCosts(words) == "" { // CutCosts is "" if the network fault leaves every company a majority
 				return words, n, true

@@ -102,7 +102,7 @@ func (k *clusterState) ids() []message.NodeID {
 			ids = append(ids, id)
 		}
 	}
-	for _, a := range k.Added {
+	for _, a := range k.Added { // a node that is gone has been removed from Added
 		if a.ID != message.NoNode {
 			ids = append(ids, a.ID)
 		}
@@ -269,7 +269,7 @@ func decodeState(dir, path string, b []byte) (*clusterState, error) {
 	if err := strictJSON(b, &k); err != nil {
 		return nil, corruptFileError(path, err)
 	}
-	if len(k.Hosts) > 0 && len(k.ids()) == 0 {
+	if len(k.Hosts) > 0 && len(k.ids()) == 0 { // check would report this as corruption, but the file is valid
 		return nil, message.Errorf(message.InvalidArgument, "all nodes in %s have been removed from their cluster; start the remaining nodes with `dmalloc node`, or choose another directory for a new cluster", dir)
 	}
 	if err := k.check(); err != nil {
@@ -283,7 +283,7 @@ func corruptFileError(path string, err error) error {
 }
 
 // checkEmpty returns an error unless a directory without cluster.json is free for a new cluster. Lock files, logs and empty node
-// directories are allowed.
+// directories are allowed. It removes the empty node directories.
 func (s *store) checkEmpty() error {
 	names, err := dataFiles(s.dir) // omits what file systems create by themselves, such as lost+found
 	if err != nil {
@@ -365,7 +365,7 @@ func (s *store) close() {
 // StoredSettings returns the settings of the cluster in a data directory, or false if there is none or it is unfinished.
 func StoredSettings(dir string) (message.Settings, bool, error) {
 	_, err := os.Stat(filepath.Join(dir, clusterFile))
-	if errors.Is(err, fs.ErrNotExist) && newestCopy(dir) == nil {
+	if errors.Is(err, fs.ErrNotExist) && newestCopy(dir) == nil { // read would go on to checkEmpty, which may fail or remove files
 		return message.Settings{}, false, nil
 	}
 

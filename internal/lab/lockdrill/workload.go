@@ -207,7 +207,7 @@ func (w *Workload) run(ctx context.Context, p *program) (string, error) {
 	cmd.Env = append(os.Environ(), ctlsock.SocketEnv+"="+ctlsock.Path(w.cluster, p.node), "LD_PRELOAD="+w.library, "DMALLOC=shm")
 	cmd.Stdout = w.events
 	cmd.Stderr = &stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a group of its own, which Ctrl-C in the terminal does not reach
 
 	in, err := cmd.StdinPipe()
 	if err == nil {
@@ -241,7 +241,7 @@ func (w *Workload) handle(line string) {
 
 	p := w.programs[id]
 	w.event(p, event)
-	if event != hold || w.finishing || p.killed {
+	if event != hold || w.finishing || p.killed { // after Finish, the closed input tells a holder to release the lock
 		return
 	}
 
@@ -306,7 +306,7 @@ func (w *Workload) Finish(ctx context.Context) (*Figures, []history.Finding) {
 	stopWatching := context.AfterFunc(ctx, w.cancel)
 	defer stopWatching()
 	w.runners.Wait()
-	_ = w.events.Close()
+	_ = w.events.Close() // the programs have ended, so the reader now reaches the end of the pipe
 	w.reader.Wait()
 	return &w.figures, w.found
 }

@@ -95,7 +95,7 @@ func (s *Service) runBackup(t backupTarget) {
 
 	p.written = t
 	p.backup = attempts{} // forgets earlier failures
-	if written > 0 {
+	if written > 0 {      // otherwise the file was already there
 		s.host.Log().Info("backup written",
 			"snapshot", t.snapshot.ID[:8],
 			"file", filepath.Join(dir.path, newest.name),
@@ -147,7 +147,7 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 			return err
 		}
 		if !slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == t.snapshot.ID }) {
-			s.cfg.RefreshDirectory()
+			s.cfg.RefreshDirectory() // so that the next tick has a current target
 			return errSuperseded
 		}
 

@@ -167,7 +167,7 @@ func sameProblem(a, b message.MissingCopies) bool {
 // lacking returns the parts of a snapshot that this node owns but does not store.
 func (s *Service) lacking(d *message.Directory, x message.Snapshot, c *localCopy) []message.CompanyID {
 	parts := slices.Clone(c.parts)
-	if parts == nil { // without the manifest, assume that the snapshot has the registers and all companies
+	if parts == nil { // without the manifest, assume that the snapshot has the registers (part 0) and all companies
 		for id := range message.CompanyID(min(x.Companies, message.MaxCompany) + 1) {
 			parts = append(parts, id)
 		}

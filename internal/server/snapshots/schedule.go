@@ -233,7 +233,9 @@ type scheduleTimer struct {
 	observed bool          // observe has been called before
 	known    []string      // IDs of the scheduled snapshots at the last observation
 	last     time.Duration // uptime at which the newest was taken; negative if that was before the start
-	began    time.Duration // uptime at which this node began to take one; set by start, and 0 again after observe has used it
+	// began is the uptime at which this node began to take one. start sets it, and the next observe clears it. No observe comes
+	// while the attempt runs, because runSchedule then skips startSnapshot.
+	began time.Duration
 }
 
 // observe updates the timer from the directory's list of snapshots.
@@ -262,7 +264,7 @@ func (t *scheduleTimer) observe(all []message.Snapshot, uptime time.Duration, wa
 	t.began = 0
 }
 
-// due reports whether a snapshot is due.
+// due reports whether a snapshot is due. The first one is due at once.
 func (t *scheduleTimer) due(s message.Schedule, uptime time.Duration) bool {
 	interval := time.Duration(s.EveryMS) * time.Millisecond
 	return len(t.known) == 0 || t.last <= uptime-interval

@@ -63,7 +63,7 @@ func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 			return nil, errors.Join(err, s.closeUpload(q.Token))
 		}
 		answer := m.Answer(message.Done, "")
-		answer.Value = added
+		answer.Value = added // the bytes that the whole upload has added to the store so far
 		return answer, nil
 	})
 }

@@ -116,11 +116,11 @@ type dedup struct {
 
 	// State.Apply sets extended and byClient from the cluster's data format.
 	extended bool        // the data format is 7 or newer, so evictions are recorded
-	byClient bool        // the data format is 8 or newer, so a request without an Attempt is recorded by its client ID (EVICTED6)
+	byClient bool        // the data format is 8 or newer, so a request without an Attempt is recorded by its client ID
 	evicted  evicted.Set // the traces of the evicted replies
 }
 
-// advance moves the clock, and evicts expired replies.
+// advance moves the clock by the milliseconds that a log entry says have elapsed, and evicts expired replies.
 func (x *dedup) advance(elapsed uint64) {
 	x.Clock += min(elapsed, maxElapsed)
 	for len(x.Answers) > 0 && x.Clock-x.Answers[0].Clock > replyLifetime {
@@ -207,7 +207,8 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	switch {
 	case s.dedup.refusesAsEvicted(m):
 		return company.Result{Code: message.TooOld, Index: index, Text: evicted.Refusal}
-	case m.Op == message.RECORD && m.Value == message.RecordQuery: // it only asks for a stored reply, and there is none
+	case m.Op == message.RECORD && m.Value == message.RecordQuery:
+		// It only asks for a stored reply, and there is none. This answer is not stored, so that the ID can still get a reply.
 		return company.WithView(company.Result{Index: index}, message.RecordReply{Absent: true})
 	case m.Op == message.RECORD:
 		r, b = record(s.d, m)
@@ -242,7 +243,7 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	if limit := s.d.Settings.Thresholds.RetryRecords; limit > 0 && s.dedup.extended && len(s.dedup.Answers) > limit {
 		s.dedup.evict()
 	}
-	return a.result(s.d)
+	return a.result(s.d) // not r: the first attempt gets exactly what a duplicate would, including the check of the basis
 }
 
 // RetryWindows returns for how many milliseconds the directory has retained replies and recognized keys. ok is false before

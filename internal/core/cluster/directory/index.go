@@ -122,7 +122,8 @@ func hasSpace(d message.Directory) bool {
 }
 
 // reindex updates the index after m has raised the format, or has started new generations. before is the directory value as it
-// was before m. Only RECOVER keeps the present index; an upgrade and a restore start again from the short list.
+// was before m. Only RECOVER keeps the present index; an upgrade and a restore start again from the short list. The step
+// RestoreCancel of RESTORE restores nothing, so it leaves the index alone.
 func (s *State) reindex(before *message.Directory, m *message.Message) {
 	switch {
 	case !HasTags(s.d): // this format has no index
@@ -130,13 +131,13 @@ func (s *State) reindex(before *message.Directory, m *message.Message) {
 		s.names = newNameIndex(s.d.Names) // after a restore, the companies' leaders load the names that this list lacks
 	case m.Op == message.RECOVER:
 		// The surviving replica may have lost the latest changes of names. Remove the tagged entries of the recovered company;
-		// its leader loads them again with NameLoad.
+		// its leader loads them again with NameLoad. Untagged entries stay, because only the directory has them.
 		var lost []message.Name
 		for i, c := range s.d.Companies {
 			if c.Generation == before.Companies[i].Generation { // not the recovered company
 				continue
 			}
-			delete(s.names.fences, c.ID)
+			delete(s.names.fences, c.ID) // it may describe a part of the company's log that was lost
 			ordered.Ascend(s.names.entries, func(n message.Name) bool {
 				if home, _ := n.Address.Company(); home == c.ID && n.Tag != 0 {
 					lost = append(lost, n)

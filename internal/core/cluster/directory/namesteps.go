@@ -48,8 +48,8 @@ func (s *State) nameStep(m *message.Message) company.Result {
 
 	s.publish() // replaces s.d if the short list of names in the directory value has changed
 	if s.d != before {
-		s.d.Epoch++ // DIRECTORY1; s.d may be modified here, because it is a new copy that no reader has seen yet
-		r.Value = s.d.Epoch
+		s.d.Epoch++         // DIRECTORY1; s.d may be modified here, because it is a new copy that no reader has seen yet
+		r.Value = s.d.Epoch // a NameSelect that returns a generation in Value has changed nothing, so it does not get here
 	}
 	return r
 }
@@ -105,7 +105,7 @@ func (s *State) changeEntry(m *message.Message) company.Result {
 func (s *State) claim(home message.CompanyID, n message.Name) company.Result {
 	old, taken := s.names.get(n.Name)
 	switch fence := s.names.fences[home]; {
-	case n.Tag == 0 || n.Address < message.HeapBase || s.d.Company(home) == nil:
+	case n.Tag == 0 || n.Address < message.HeapBase || s.d.Company(home) == nil: // malformed: no tag, or not a heap address
 		return refuse(message.InvalidArgument, "%s is no address of the heap and gets no name", n.Address)
 	case old == n:
 		return company.Result{} // a duplicate
@@ -151,7 +151,7 @@ func (s *State) selectEntry(n message.Name) company.Result {
 	old, ok := s.names.get(n.Name)
 	matches := ok && (n.Address == 0 || n.Address == old.Address) // address 0 matches any
 	switch {
-	case !ok && s.d.Reindexing():
+	case !ok && s.d.Reindexing(): // the name may exist, in a company that has not loaded its names yet
 		return reindexing()
 	case !matches:
 		return refuse(message.NotAllocated, "nothing is called %s; name ls lists the names", n.Name)
@@ -207,7 +207,7 @@ func (s *State) load(report message.NameReport) (r company.Result) {
 		}
 	}
 	if report.Complete { // the company has sent its last names
-		s.d = s.d.Clone()
+		s.d = s.d.Clone() // the current value is immutable
 		s.d.Company(report.Company).Unindexed = false
 	}
 	return r

@@ -48,7 +48,8 @@ func retire(d *message.Directory, n *message.Node, incarnation uint64) company.R
 
 // replaceLostReplica adds a joining replica on a node that has lost its disk, if the node is to remain an owner of c.
 func replaceLostReplica(c *message.Company, id message.NodeID) {
-	// A lost replica that was joining is unlisted at once. A lost voter stays listed until Raft has removed it.
+	// A lost replica that was joining is unlisted at once, which DIRECTORY9 allows because its disk is lost. A lost voter stays
+	// listed until Raft has removed it.
 	rejoin := false
 	var replaces uint64 // the replica on another node that the new one replaces, or 0
 	kept := c.Owners[:0]
@@ -60,7 +61,7 @@ func replaceLostReplica(c *message.Company, id message.NodeID) {
 			}
 			continue
 		}
-		if o.Node == id && !o.Leaving && !beingReplaced(c, o.Replica) {
+		if o.Node == id && !o.Leaving && !beingReplaced(c, o.Replica) { // a voter that was meant to stay on this node
 			rejoin = true
 		}
 		kept = append(kept, o)
@@ -103,7 +104,7 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 		}
 	}
 
-	// A move of a leaving voter to its own node cancels its removal.
+	// A move of a leaving voter to its own node cancels its removal. Older formats refuse it below, as a second change.
 	leavingVoter := from != nil && from.Leaving && !from.Joining
 	if leavingVoter && from.Node == m.Node && d.Format() >= message.ReplicasFormat {
 		from.Leaving = false
@@ -146,7 +147,7 @@ func markLeaving(d *message.Directory, c *message.Company, from *message.Owner) 
 	if from == nil {
 		return refuse(message.InvalidArgument, "a move of company %s names no replica that joins or leaves", c.ID)
 	}
-	if !from.Joining && len(c.Owners) < 2 {
+	if !from.Joining && len(c.Owners) < 2 { // cancelling a join leaves the previous owners, so it needs no such check
 		return refuse(message.InvalidArgument, "replica %[2]d is the only owner of company %[1]s and cannot leave", c.ID, from.Replica)
 	}
 	from.Leaving = true

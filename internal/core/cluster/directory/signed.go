@@ -49,7 +49,7 @@ func recordMembers(d *message.Directory) {
 	for i := range d.Signers {
 		// Epochs alternates between joining and leaving, so append one if the recorded membership is no longer right.
 		if s := &d.Signers[i]; s.In(r.Epoch) != slices.Contains(r.Members, s.Member) {
-			s.Epochs = append(slices.Clip(s.Epochs), r.Epoch)
+			s.Epochs = append(slices.Clip(s.Epochs), r.Epoch) // Clip, because older directory values share the array
 		}
 	}
 }
@@ -83,8 +83,8 @@ func changeWriter(d *message.Directory, step uint64, data []byte) company.Result
 	case step == message.KeyUnregister && listed && !banned: // a banned writer stays listed, because its entry is the ban
 		d.Writers = slices.Delete(d.Writers, at, at+1)
 	case step == message.KeyBan && !banned:
-		if _, shut := countWriters(d); shut >= message.MaxWriters {
-			return refuse(message.OutOfMemory, "%d writers are shut out, as many as the directory keeps; `reg admit` one whose process has ended", shut)
+		if _, bans := countWriters(d); bans >= message.MaxWriters {
+			return refuse(message.OutOfMemory, "%d writers are shut out, as many as the directory keeps; `reg admit` one whose process has ended", bans)
 		}
 		if !listed {
 			at = len(d.Writers)
@@ -111,14 +111,14 @@ func listWriter(d *message.Directory, w message.Writer) company.Result {
 	}
 
 	d.Writers = slices.DeleteFunc(d.Writers, sameNode)
-	if open, _ := countWriters(d); open >= message.MaxWriters {
+	if allowed, _ := countWriters(d); allowed >= message.MaxWriters {
 		i := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return !x.ShutOut && x.Node == nil })
 		if i < 0 { // only nodes' keys are left, so evict the oldest of those
 			i = slices.IndexFunc(d.Writers, func(x message.Writer) bool { return !x.ShutOut })
 		}
 		d.Writers = slices.Delete(d.Writers, i, i+1)
 	}
-	w.ShutOut = false
+	w.ShutOut = false // w comes from the request, and only KeyBan may ban a writer
 	d.Writers = append(d.Writers, w)
 	return company.Result{}
 }

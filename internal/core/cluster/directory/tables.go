@@ -115,10 +115,10 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 	pack := req.Companies == message.PackTable && CanPack(d)
 	req.Companies = len(d.Companies)
 	if pack {
-		req.Companies = int(slices.Max(packing.InUse(d))) + 1
+		req.Companies = int(slices.Max(packing.InUse(d))) + 1 // the highest ID in use, plus one for company 0
 	}
-	sameName := func(x message.Former) bool { return x.Name == req.Name } // d.Former lists the dropped namespaces
-	if i := slices.IndexFunc(d.Former, sameName); i >= 0 && req.Pager != nil {
+	sameName := func(x message.Former) bool { return x.Name == req.Name }      // d.Former lists the dropped namespaces
+	if i := slices.IndexFunc(d.Former, sameName); i >= 0 && req.Pager != nil { // only a namespace has a pager
 		req.Companies = d.Former[i].Companies
 	}
 	d.Tables = slices.Insert(d.Tables, at, req)
@@ -153,7 +153,7 @@ func alterTable(d *message.Directory, x *message.Table, req message.Table, t *ta
 	if len(x.Types) >= message.MaxTableTypes || size > maxTableText(d) {
 		return refuse(message.OutOfMemory, "the table %s has had %d types, and there is room for %d, with %d bytes in all; make another table", x.Name, len(x.Types), message.MaxTableTypes, maxTableText(d))
 	}
-	x.Types = append(slices.Clone(x.Types), req.Types[0])
+	x.Types = append(slices.Clone(x.Types), req.Types[0]) // older directory values share the array
 	return company.Result{}
 }
 
@@ -184,7 +184,7 @@ func dropTable(d *message.Directory, data []byte, newest uint64) company.Result 
 		return refuse(message.InvalidArgument, "the description of a table is not JSON")
 	}
 	at, found := d.FindTable(req.Name)
-	if !found || d.Tables[at].ID != req.ID {
+	if !found || d.Tables[at].ID != req.ID { // with another ID, it is a later table of the same name
 		return refuse(message.Missing, "there is no table %s; kv tables lists them", message.Quote(req.Name))
 	}
 	// A table has a Span once a move of its keys has begun. The client must have seen all moves, or it has left keys behind.
@@ -207,7 +207,7 @@ func dropTable(d *message.Directory, data []byte, newest uint64) company.Result 
 // recordFormerNamespace records the company count of a dropped table, if it is a namespace (DIRECTORY16). Only the last
 // message.MaxTables such records are kept.
 func recordFormerNamespace(d *message.Directory, t *message.Table) {
-	if t.Pager == nil {
+	if t.Pager == nil { // not a namespace
 		return
 	}
 	d.Former = slices.DeleteFunc(d.Former, func(x message.Former) bool { return x.Name == t.Name })

@@ -122,7 +122,8 @@ func (c *Copy) Settled() bool {
 }
 
 // Edit returns the request for the batch. If its first change was made before the time old, the request claims a very old base
-// version, so that it replaces nothing that others have changed since (OFFLINE4).
+// version, so that it replaces nothing that others have changed since (OFFLINE4). A base version of 0 is kept, because only that
+// lets the edit create the document.
 func (s *Sent) Edit(old int64) *document.Edit {
 	e := &document.Edit{ID: s.ID, Rev: s.Rev, Changes: s.Changes}
 	if s.Rev != 0 && s.Since < old {
@@ -273,8 +274,8 @@ func (c *Copy) startSend(id string) {
 		return
 	}
 
-	c.Drop = false
-	n := 0 // the number of changes that fit in the batch
+	c.Drop = false // if it was still set, Rev is 0, so the cluster has nothing to remove
+	n := 0         // the number of changes that fit in the batch
 	for size := 0; n < len(c.Next) && n < document.MaxChanges; n++ {
 		size += len(c.Next[n].Entry.Body) + 2*document.MaxID // an estimate, with space for an ID and a sig
 		if n > 0 && size > maxBatchBytes {
@@ -282,7 +283,7 @@ func (c *Copy) startSend(id string) {
 		}
 	}
 	c.Sent = &Sent{ID: id, Rev: c.Rev, Since: c.Since, Changes: c.Next[:n:n]}
-	c.Next = c.Next[n:]
+	c.Next = c.Next[n:] // Since stays, so the remaining changes count as no younger than the batch
 }
 
 // cancelRemoval keeps a document that the user removed, because others have changed it.
@@ -368,7 +369,7 @@ func (c *Copy) refuse(s *Step) {
 		c.Sent = nil
 		c.cancelRemoval()
 		c.Stale = true
-	case s.Code == message.Missing && c.Sent.Rev != 0: // it was removed, and may have been re-created
+	case s.Code == message.Missing && c.Sent.Rev != 0: // the batch's base document was removed, and may have been re-created
 		c.requeue()
 		c.Stale = true
 	default:
@@ -441,7 +442,7 @@ func (c *Copy) removedRemotely(rev uint64) {
 
 	// Others have removed the document. Tell the user, and keep the unsent edits (OFFLINE5).
 	c.requeue()
-	if len(c.shown.Entries)+len(c.Next) > 0 {
+	if len(c.shown.Entries)+len(c.Next) > 0 { // an empty document without edits is no loss
 		c.Lost = append(slices.Clip(c.Lost), Loss{Gone: c.shown})
 	}
 	c.Asked = true

@@ -68,7 +68,7 @@ func (c *Copy) Do(s *Step) *Copy {
 		x.removedRemotely(s.Rev)
 	case Reset:
 		x.requeue()                   // an unacknowledged batch goes back to the unsent changes
-		x.Rev = min(x.Rev, oldestRev) // any version from the new cluster must count as newer
+		x.Rev = min(x.Rev, oldestRev) // any version from the new cluster must count as newer; 0 (no document) stays 0
 		x.Stale = true                // fetch the whole document
 		x.Asked = false               // the new cluster has not reported its state
 		x.Floor = 0                   // no version of the new cluster is known to be removed
@@ -243,7 +243,7 @@ func (p *parser) copy() *Copy {
 	}
 	p.json(&c.Lost)
 
-	if c.Document == nil {
+	if c.Document == nil { // every encoded copy has a document, even if an empty one
 		p.failed = true
 		return nil
 	}

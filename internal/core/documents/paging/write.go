@@ -153,7 +153,7 @@ func (c *Call) Result(v Verdict, body []byte) ([]byte, error) {
 		return Replace(body, c.Document, c.Cached, c.Proposed)
 	case v == Accept && c.Kind.IsWrite(): // for a delete, Proposed is nil
 		return c.Proposed, nil
-	case v == Remove && c.Proposed != nil:
+	case v == Remove && c.Proposed != nil: // only a put or an edit proposes a document
 		return nil, message.Errorf(message.InvalidArgument, "the answer to a put or an edit cannot remove the document; accept, change or reject the write")
 	case v == Remove:
 		return nil, nil

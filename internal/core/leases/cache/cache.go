@@ -260,7 +260,7 @@ func (c *Cache) reconcile(p *page) {
 		delete(h.dirty, p.number)
 	}
 
-	if p.image == nil && len(p.writes) == 0 && !dirty && !p.inDoubt {
+	if p.image == nil && len(p.writes) == 0 && !dirty && !p.inDoubt { // a page in doubt stays, so that fills see the flag
 		delete(h.pages, p.number)
 	}
 }

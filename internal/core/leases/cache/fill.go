@@ -71,6 +71,7 @@ func (p *page) contentsUnknown() bool {
 // Read, not with the fetched bytes.
 func (c *Cache) EndFill(f Fill, a message.Addr, bytes []byte, live []Extent) bool {
 	company, first, last, ok := bounds(a, uint64(len(bytes)))
+	// The bytes must be a valid range within the one that BeginFill returned. f.lease is nil if BeginFill failed.
 	if !ok || f.lease == nil || a < f.Address || uint64(a-f.Address)+uint64(len(bytes)) > f.Size {
 		return false
 	}
@@ -175,7 +176,7 @@ func merged(old *image, x span, bytes []byte, live []Extent) *image {
 	for _, k := range all {
 		last := len(im.segments) - 1
 		switch {
-		case last >= 0 && k.from < im.segments[last].to:
+		case last >= 0 && k.from < im.segments[last].to: // two of the live blocks overlap
 			return nil
 		case last >= 0 && k.continues(im.segments[last]):
 			im.segments[last].to = k.to

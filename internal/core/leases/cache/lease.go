@@ -35,8 +35,9 @@ func Until(sent time.Duration, lengthMS uint64) time.Duration {
 // Granted installs a lease that the leader has granted, and reports whether it is usable. sent is the time of the first attempt
 // to request it. If the lease is not usable, the caller should release it, unless it has already told the leader to end it.
 //
-// The new lease replaces this node's older leases on its pages. If an older lease is still usable, the new one inherits its
-// cached pages. They are up to date, because the older lease was in force until the grant and kept other nodes from writing.
+// The new lease replaces this node's older leases on its pages. If an older lease is still usable and lies within the new one,
+// the new one inherits its cached pages. They are up to date, because the older lease was in force until the grant and kept other
+// nodes from writing.
 //
 // Only a write-back lease can inherit dirty bytes. Granted returns the dirty bytes that are not inherited as lost. Normally
 // there are none, because the caller flushes them before it requests the lease (see BeginRequest and ReadyToRequest).
@@ -52,7 +53,7 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co := &c.companies[company]
-	old := slices.Clone(co.overlapping(first, last))
+	old := slices.Clone(co.overlapping(first, last)) // a copy, because drop deletes from co.leases
 	for _, o := range old {
 		if o.lease.Token == l.Token {
 			return !o.closing, nil // a duplicate reply
@@ -158,7 +159,7 @@ func (c *Cache) beginClose(h *heldLease) []DirtyRange {
 	h.closing = true
 	for _, n := range slices.Sorted(maps.Keys(h.pages)) {
 		p := h.pages[n]
-		if len(p.dirty) == 0 && len(p.flushing) == 0 {
+		if len(p.dirty) == 0 && len(p.flushing) == 0 { // the others keep their images, which hold the bytes to flush
 			c.setImage(p, nil)
 		}
 		c.reconcile(p)
@@ -225,7 +226,8 @@ func (c *Cache) Gone(l message.Lease) bool {
 	return len(all) == 0
 }
 
-// Abandon ends a lease without flushing it, and returns the ranges that are lost.
+// Abandon ends a lease without flushing it, and returns the ranges that are lost. Unlike Revoke, it acts only on leases that are
+// held, and does not guard against a grant that is yet to arrive.
 func (c *Cache) Abandon(l message.Lease) []Range {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 // fanout is the number of children of a table node. Three levels cover all pages of a window.
 const fanout = 256
 
-// nodeBytes is the size of a branch or leaf.
+// nodeBytes is the size of a branch or leaf, which has an 8-byte pointer for each child.
 const nodeBytes = fanout * 8
 
 // data is the bytes of one page.

@@ -55,7 +55,8 @@ func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write,
 		if p == nil {
 			continue
 		}
-		// Dirty bytes must be flushed before this write, but flushRange skips a page that has another write in flight.
+		// Dirty bytes must be flushed before this write, but flushRange skips a page that has another write in flight. A page has
+		// both if the flush that preceded that other write was refused.
 		flushBlocked := len(p.dirty) > 0 && len(p.writes) > 0
 		if len(p.flushing) > 0 || flushBlocked {
 			return nil, nil, true // CACHE8
@@ -149,6 +150,7 @@ func (c *Cache) overlay(p *page, at uint64, bytes []byte) {
 	start := p.lease.address(p.number)
 	from := max(at, start)
 	to := min(at+uint64(len(bytes)), start+message.PageSize)
+	// The segments stay as they are, because a write does not say which block it is in. Bytes outside them are never served.
 	im := &image{data: new(data), segments: p.image.segments, lease: p.lease, page: p}
 	*im.data = *p.image.data
 	copy(im.data[from-start:], bytes[from-at:to-at])

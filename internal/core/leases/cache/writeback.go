@@ -42,6 +42,9 @@ func (c *Cache) Buffer(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 
 // BufferIfLeasedBy is like Buffer, but requires a lease that was granted at or before the given log index. It compares the
 // lease's token with the index, because a token is never below the log index of its grant.
+//
+// A write whose address comes from a name passes the index at which the name was looked up. An allocation cannot be freed while
+// its pages are leased, so under such a lease the name still refers to the same allocation.
 func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, bytes []byte, now Clock) BufferResult {
 	company, first, last, ok := bounds(a, uint64(len(bytes)))
 	if !ok || last-first >= maxPages { // first and last are page numbers
@@ -271,7 +274,7 @@ func (c *Cache) Flushed(x DirtyRange, outcome Outcome) []Range {
 		start := h.address(n)
 		part := span{max(all.from, start), min(all.to, start+message.PageSize)}
 		p.flushing = p.flushing.remove(part)
-		co.markChanged(n)
+		co.markChanged(n) // a fill in flight may have read the page before this flush was applied (CACHE5)
 		switch {
 		case outcome == Refused && p.image == nil: // a write with an unknown outcome invalidated the page
 			lost = append(lost, part)
@@ -323,7 +326,7 @@ func (c *Cache) flushExcess() (pieces []DirtyRange) {
 	for i := range c.companies {
 		for _, h := range c.companies[i].leases {
 			for _, p := range h.dirty {
-				if p.image != nil && len(p.flushing) == 0 && len(p.writes) == 0 {
+				if p.image != nil && len(p.flushing) == 0 && len(p.writes) == 0 { // the others cannot be flushed now (CACHE8)
 					all = append(all, p)
 					sum += p.image.cost() + nodeBytes // allows for one node of the radix tree per page
 				}
@@ -369,7 +372,7 @@ func (c *Cache) Next() (at time.Duration, ok bool) {
 	defer c.mu.Unlock()
 	for i := range c.companies {
 		for _, h := range c.companies[i].leases {
-			if h.closing {
+			if h.closing { // its flush is already due, and it cannot expire again
 				continue
 			}
 			deadline := h.until // a lease with dirty bytes needs attention earlier, to flush them

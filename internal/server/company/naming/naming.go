@@ -82,7 +82,7 @@ func claim(
 		if err != nil {
 			return nil, err
 		}
-		if a.Status == message.Stale {
+		if a.Status == message.Stale { // not a decision: the generation has changed, or the company has decided the tag already
 			return nil, a.Err()
 		}
 
@@ -92,7 +92,8 @@ func claim(
 			return a, err
 		}
 
-		// Only the holder's company knows whether its tag has ended, and Purge can ask only the companies that d lists.
+		// Only the holder's company knows whether its tag has ended, and Purge can ask only the companies that d lists. An entry
+		// from format 5 has no tag to ask about.
 		if home := homeOf(holders[0]); holders[0].Tag != 0 && d.Company(home) == nil {
 			return nil, message.Errorf(message.Stale, "cannot check whether the name %s is in use: company %s is not in this node's copy of the directory yet; try again", n.Name, home)
 		}
@@ -208,6 +209,7 @@ func Load(ctx context.Context, c Cluster, report message.NameReport, generation 
 		m := message.New(message.TAG)
 		m.Address = n.Address
 		message.Set(m, message.NameStep{Step: message.TagEnd, Tag: n.Tag, Generation: generation})
+		// NotAllocated means that the tag has already ended.
 		if err := send(ctx, c, report.Company, m); err != nil && message.CodeOf(err) != message.NotAllocated {
 			return err
 		}
@@ -227,7 +229,8 @@ func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name)
 
 	// Tell the directory the outcome. If the company has granted the tag, add it to the entry. Complete has usually done so already,
 	// but not if the company had the tag before, as it does after the restore of a snapshot that an older client took. If the
-	// company has refused the tag for good, purge the entry instead.
+	// company has refused the tag for good, purge the entry instead. That is so if nothing is allocated there (NotAllocated), the
+	// address is inside an allocation (InvalidArgument), or the allocation has another name (Taken).
 	step := uint64(message.NamePurge)
 	if a.Status == message.Done {
 		step = message.NameAdopt
@@ -236,6 +239,7 @@ func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name)
 		return a.Err()
 	}
 
+	// The index of the company's reply contains the generation in which it has answered (NAMING3).
 	err = send(ctx, c, 0, entryMessage(step, n, message.GenerationOf(a.Index)))
 	if message.CodeOf(err) != message.NotAllocated {
 		return err

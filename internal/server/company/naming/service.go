@@ -159,7 +159,7 @@ func (s *Server) submitWithName(m *message.Message, reply service.Reply, next se
 	if len(m.Data) > 0 { // Data is the name
 		r = s.leading(m.Company)
 	}
-	if r == nil {
+	if r == nil { // there is no name, or this node does not lead the company, so no tag is issued here
 		next(m, reply)
 		return
 	}
@@ -389,7 +389,8 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 	})
 }
 
-// purgeFreed removes the directory's entries for the addresses of the freed names, if their tags have ended.
+// purgeFreed removes the directory's entries for the addresses of the freed names, if their tags have ended. It looks the entries
+// up again, because those from format 5 have been given tags since freed was listed.
 func (s *Server) purgeFreed(ctx context.Context, freed []message.Name) {
 	d, err := s.freshDirectory(ctx)
 	if err != nil {

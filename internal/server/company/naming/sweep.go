@@ -18,11 +18,11 @@ import (
 // left pending, and adopts entries from format 5. When there is nothing to do, its cost does not depend on the number of names.
 func (s *Server) Sweep(r *owner.Replica) {
 	d := s.host.Directory()
-	if !directory.HasTags(d) {
+	if !directory.HasTags(d) { // format 5 has no tags, and so none of this work
 		return
 	}
 	if c := d.Company(r.ID); c != nil && c.Unindexed { // restored or recovered, and the directory lacks its names
-		s.sweep(r, func(context.Context) { s.load(r) })
+		s.sweep(r, func(context.Context) { s.load(r) }) // load sets its own timeouts, because it may take longer than one step
 		return
 	}
 
@@ -68,7 +68,7 @@ func (s *Server) syncEnded(ctx context.Context, r *owner.Replica, report message
 
 // completePending completes those of the tags that are still pending.
 func (s *Server) completePending(ctx context.Context, r *owner.Replica, pending []message.Name) {
-	if len(pending) > 0 { // most have been completed by their requests in the meantime
+	if len(pending) > 0 { // most have been completed by their own requests since Sweep listed them
 		service.View(r, func(c *company.Company) {
 			still := c.PendingNames()
 			pending = slices.DeleteFunc(pending, func(n message.Name) bool { return !slices.Contains(still, n) })

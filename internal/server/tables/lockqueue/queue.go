@@ -81,7 +81,7 @@ func New(host service.Host, stalls *stall.Watch) *Queue {
 func (q *Queue) Service() service.Service { return service.Service{Name: "lockqueue", Tick: q.sweep} }
 
 // AwaitTurn is a stage on the path of every change of a table. It delays the acquisition of a busy lock until the lock is
-// released, and passes on all other requests at once.
+// released, and a check that withdraws an acquisition until that is answered. It passes on all other requests at once.
 func (q *Queue) AwaitTurn(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		if mayBeLock(m) && q.serve(m, reply, next) {
@@ -204,14 +204,14 @@ func (l *lock) busy(r *owner.Replica) bool {
 func (q *Queue) acquire(r *owner.Replica, l *lock, x request) {
 	mayWait := x.delay > 0 && q.queued < maxQueued && r.Leads()
 	waits := mayWait && l.busy(r)
-	if waits { // unless the company has already answered an earlier copy of the request
+	if waits { // a retry of a request that the company has answered needs only the stored reply, so it does not wait
 		service.View(r, func(c *company.Company) { waits = !c.HasReply(x.m) })
 	}
 
 	if waits && !l.polled {
 		l.polled = q.host.Go(func() { q.pollLoop(r, l) })
 	}
-	if !waits || !l.polled {
+	if !waits || !l.polled { // without a pollLoop, which cannot start while the node is stopping, nothing would end the wait
 		q.propose(l, x, false) // false: it is not a release
 		return
 	}
@@ -258,7 +258,8 @@ func (q *Queue) propose(l *lock, x request, release bool) {
 	}
 
 	begin := time.Now()
-	// Replace the allowed delay with the actual one. If the request states the age of its idempotency key, add the delay to that.
+	// Replace the allowed delay with the actual one, which the node subtracts from the latency in its statistics. If the request
+	// states its age, add the delay to that.
 	message.Set(x.m, message.LockRequest{DelayMS: uint64(begin.Sub(x.arrived).Milliseconds())})
 	if x.m.Attempt.Age != 0 {
 		x.m.Attempt = x.m.Attempt.After(begin.Sub(x.arrived))
@@ -318,6 +319,6 @@ func (q *Queue) sweep() {
 		if active {
 			return false
 		}
-		return !contended || r == nil || !r.Leads() || l.token(r) == 0
+		return !contended || r == nil || !r.Leads() || l.token(r) == 0 // only the leader hands a lock over
 	})
 }

@@ -143,7 +143,8 @@ func (x *index) walk(from message.RegisterID, each func(entry) bool) {
 	}
 }
 
-// segmentEntries returns the entries whose records are in the given segment, sorted by offset.
+// segmentEntries returns the entries whose records are in the given segment. They are sorted by offset, so that the compactor
+// reads the file from start to end.
 func (x *index) segmentEntries(number uint32) []entry {
 	var all []entry
 	x.walk(message.RegisterID{}, func(e entry) bool {

@@ -312,7 +312,8 @@ func (s *Store) readSegment(known segmentInfo, exact bool) (*segment, error) {
 	return seg, nil
 }
 
-// indexRecord adds a scanned record to the index, unless it was deleted by DeleteShards or is superseded.
+// indexRecord adds a scanned record to the index, unless it was deleted by DeleteShards or is superseded. Records with equal tags
+// are copies that an unfinished compaction has left, so either will do.
 func (s *Store) indexRecord(seg *segment, f scannedRecord) error {
 	shard, err := s.index.shardOf(f.id)
 	if err != nil {

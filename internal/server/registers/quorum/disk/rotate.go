@@ -30,7 +30,7 @@ func (s *segment) unmark() error {
 // does not list the new segment yet.
 func (s *Store) createSegment(number, prev uint32) (*segment, error) {
 	name := filepath.Join(s.dir, segmentName(number))
-	var nonce [8]byte
+	var nonce [8]byte // part of each group's checksum, so that no stored value can pass for a group header
 	if _, err := rand.Read(nonce[:]); err != nil {
 		return nil, err
 	}
@@ -150,6 +150,7 @@ func (s *Store) forget(gone []bool) (int, error) {
 	}
 
 	anyGone := false
+	// The writer may read counts without the lock, because only it changes them.
 	for shard := range gone {
 		gone[shard] = gone[shard] && s.index.counts[shard] > 0 // an empty shard has nothing to delete
 		if gone[shard] {

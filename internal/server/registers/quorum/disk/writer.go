@@ -86,7 +86,7 @@ func (s *Store) runBatch(ops []op) {
 // rejectStalled rejects all such puts in it, because their clients may have given up. A put from Store.Put has noStallCheck
 // there, and is never rejected.
 func (s *Store) rejectStalled(ops []op) []op {
-	oldest := noStallCheck
+	oldest := noStallCheck // the largest Moment, so that min ignores the puts that have it
 	for i := range ops {
 		oldest = min(oldest, ops[i].since)
 	}
@@ -197,7 +197,7 @@ func (s *Store) beginGroup() {
 	if cap(s.buf) > 2*maxGroupBytes {
 		s.buf = nil // release a buffer that very large values have enlarged
 	}
-	s.buf = append(s.buf[:0], make([]byte, groupHeader)...)
+	s.buf = append(s.buf[:0], make([]byte, groupHeader)...) // space for the header, which commitGroup fills in
 	s.entries = s.entries[:0]
 }
 
@@ -242,7 +242,7 @@ func (s *Store) commitGroup() error {
 		bodySum:  crc32.Checksum(body, castagnoli),
 		manifest: s.manifest.Serial,
 	}
-	g.putHeader(s.buf, seg.nonce, seg.End)
+	g.putHeader(s.buf, seg.nonce, seg.End) // also sets g.sum, which publish needs
 
 	begun := time.Now()
 	if _, err := seg.file.WriteAt(s.buf, seg.End); err != nil {
@@ -312,7 +312,7 @@ func (s *Store) writeMark() {
 	}
 	// A mark records the manifest's serial number, so that Open can detect an outdated manifest. A new manifest needs a new mark.
 	upToDate := seg.marked && seg.manifest == s.manifest.Serial
-	if upToDate || s.full.Load() || !s.queue.idle() {
+	if upToDate || s.full.Load() || !s.queue.idle() { // if ops are queued, writeLoop comes back here after them
 		return
 	}
 
