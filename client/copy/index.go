@@ -128,7 +128,7 @@ func (j *file) catchUp(name string, e *entry, records []extent) error {
 func peek(r *bufio.Reader) (payload []byte, sum uint32, err error) {
 	if head, err := r.Peek(headerSize); err == nil {
 		sum = binary.LittleEndian.Uint32(head[sumOffset:])
-		// The limit keeps a damaged length from overflowing an int. A record that exceeds the buffer makes the Peek below fail, and
+		// The limit keeps a damaged length from overflowing an int. A record larger than that makes the Peek below fail, and
 		// is then read by readRecord.
 		length := min(binary.LittleEndian.Uint32(head[lengthOffset:]), scanBuffer)
 		if record, err := r.Peek(headerSize + int(length)); err == nil {

@@ -36,7 +36,7 @@ type Region struct {
 	socket   string // the path of the local control socket
 	address  message.Addr
 	token    uint64  // identifies the memory at that address, which may be freed and reused; only Open compares it
-	claim    uint64  // the node's number for this process's reference, which requests carry; the reference ends when file is closed
+	claim    uint64  // the node's number for this process's reference, which requests carry; it ends when file is closed
 	bytes    []byte  // the mapped memory; set by attach
 	file     int     // the descriptor of the memory that backs the region
 	faults   uffd.FD // the userfaultfd; it stays open, because without it missing pages would read as zeros
@@ -124,8 +124,8 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	return r, nil
 }
 
-// pointer converts an address of shared memory, which the garbage collector neither moves nor frees. It reinterprets the variable,
-// because go vet rejects a direct conversion of an integer to a pointer.
+// pointer converts an address of shared memory, which the garbage collector neither moves nor frees. It reinterprets the
+// variable, because go vet rejects a direct conversion of an integer to a pointer.
 func pointer(a message.Addr) unsafe.Pointer { return *(*unsafe.Pointer)(unsafe.Pointer(&a)) }
 
 // detach unmaps the region, and closes its descriptors.

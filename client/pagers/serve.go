@@ -326,7 +326,7 @@ func (t *term) handle(ctx context.Context, c *Call) (d *document.Document, err e
 
 	ctx, cancel := context.WithDeadline(ctx, c.Deadline)
 	defer cancel()
-	// Skip a call that is over already. Unwatch always runs: the document has left t.watched or the term ends, so no other follows.
+	// Skip a call that is over. Unwatch always runs: the document has left t.watched or the term ends, so no other follows.
 	if err := ctx.Err(); err != nil && c.Kind != Unwatch {
 		return nil, err
 	}
@@ -336,7 +336,7 @@ func (t *term) handle(ctx context.Context, c *Call) (d *document.Document, err e
 
 // answer sends a handler's results to the cluster, and logs failures. If the document is invalid, it fails the call instead.
 func (t *term) answer(ctx context.Context, c *Call, d *document.Document, refusal error) {
-	ctx, cancel := context.WithDeadline(ctx, c.Deadline.Add(paging.MaxWait)) // a handler may have used all the time up to c.Deadline
+	ctx, cancel := context.WithDeadline(ctx, c.Deadline.Add(paging.MaxWait)) // a handler may have run until c.Deadline
 	defer cancel()
 	err := t.client.AnswerPager(ctx, t.namespace, t.lock.Token(), c.Handle, d, refusal)
 	if message.CodeOf(err) == message.InvalidArgument {

@@ -103,8 +103,8 @@ func (r *coordinator) rankOf(n message.NodeID, now time.Time, farLimit time.Dura
 	return rankHealthy
 }
 
-// inFirstQuorum reports whether m is asked before the hedge, because it is in the first quorum of one of the groups. If all is set,
-// as for a write under `--acks all`, a quorum is the whole group.
+// inFirstQuorum reports whether m is asked before the hedge, because it is in the first quorum of one of the groups. If all is
+// set, as for a write under `--acks all`, a quorum is the whole group.
 func (o *ranking) inFirstQuorum(m message.Member, all bool) bool {
 	for _, g := range o.groups {
 		need := registers.Quorum(len(g))

@@ -106,8 +106,8 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 			return err
 		}
 
-		// Change the version of each upload's first chunk, which is always one of its probes. An upload that is still running then
-		// fails its check.
+		// Change the version of each upload's first chunk, which is always one of its probes. An upload that is still
+		// running then fails its check.
 		for _, chunk := range chunks {
 			index := binary.BigEndian.Uint32(chunk.Key[len(chunk.Key)-4:]) // chunkKey ends with the index
 			if index != 0 {

@@ -26,7 +26,7 @@ type localCopy interface {
 	rev() uint64
 	// settled reports whether the cluster has all local changes.
 	settled() bool
-	// needsFullRead reports whether the copy needs the whole document. Only a rebasedCopy ever does: when its edit is acknowledged,
+	// needsFullRead reports whether the copy needs the whole document. Only a rebasedCopy does: when its edit is acknowledged,
 	// but it has not received a revision that includes the edit.
 	needsFullRead() bool
 }

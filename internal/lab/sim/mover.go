@@ -120,8 +120,8 @@ func (m *registerMover) list(x message.Member, rows []registers.Entry) {
 	m.copies = []*registers.Operation{} // not nil, even if no register moves
 	for i, r := range m.listedRegisters() {
 		if g := w.replicasOf(m.config, r); len(g) == 2 { // the register moves
-			// The sequence number combines the epoch and the position, so that each copy has its own ID. 1<<32 keeps it apart from
-			// the numbers of a session's ordinary register operations, which count from 1.
+			// The sequence number combines the epoch and the position, so that each copy has its own ID. 1<<32 keeps it
+			// apart from the numbers of a session's ordinary register operations, which count from 1.
 			id := registers.OpID{Client: m.n.self.id, Seq: 1<<32 + m.config.Epoch<<8 + uint64(i)}
 			call := registers.Call{ID: id, Register: r, Epoch: m.config.Epoch, Groups: g}
 			m.copies = append(m.copies, registers.NewCopy(call))

@@ -39,8 +39,8 @@ func (s *scenario) fill(b block) {
 	s.step(newHTTP("POST /v1/transactions").withBody(`{"do":[{"write":{"address":"%s","value":%q}}]}`, b.address, b.content))
 }
 
-// free frees a block, using each of three APIs in turn. It does so even if the scenario has ended. But after a rollback, which may
-// already have freed the block, step sends nothing.
+// free frees a block, using each of three APIs in turn. It does so even if the scenario has ended. But after a rollback, which
+// may already have freed the block, step sends nothing.
 func (s *scenario) free(b block) {
 	if b.address == 0 { // the block was never allocated
 		return

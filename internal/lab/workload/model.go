@@ -98,8 +98,8 @@ func (m *model) play(steps []func(*model)) {
 	m.transact(client.Transaction{Do: []client.TxChange{initialize}}, message.Done)
 
 	if !m.leased {
-		// Test slot moves and the start of a watch once. Then keep a watcher for the rest of the run. At the end, the deferred calls
-		// run in reverse order: they wait for that watcher, stop it, and remove the keys.
+		// Test slot moves and the start of a watch once. Then keep a watcher for the rest of the run. At the end, the deferred
+		// calls run in reverse order: they wait for that watcher, stop it, and remove the keys.
 		defer m.removeKeys()
 		m.moveBack()
 		m.startWatch()
@@ -155,8 +155,8 @@ func (m *model) ask(
 		return a
 	}
 
-	// Under write-back, a plain write may stay in the lease holder's cache, whereas a transaction always goes to the log. Remember
-	// the oldest such write, for expect.
+	// Under write-back, a plain write may stay in the lease holder's cache, whereas a transaction always goes to the log.
+	// Remember the oldest such write, for expect.
 	mayBeCached := m.leased && m.settings.WriteBack && do == history.Write && name != "transaction"
 	if mayBeCached {
 		m.unsynced = cmp.Or(m.unsynced, m.clock.Stamp())
@@ -174,7 +174,7 @@ func (m *model) ask(
 		noKey:      viaHTTP.route == "",
 		refusals:   map[message.Code]meaning{message.Missing: noEffect},
 	}
-	// Conflict counts as an answer only if it is predicted, if cached writes may have been lost, or within a transaction. Otherwise
+	// Conflict counts as an answer only if predicted, if cached writes may have been lost, or within a transaction. Otherwise
 	// it stays an error, which send judges, because it may also mean that other transactions were in the way until time ran out.
 	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil {
 		q.refusals[message.Conflict] = noEffect
