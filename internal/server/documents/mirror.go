@@ -91,7 +91,10 @@ func (s *mirrorManager) reconcile() {
 func (s *mirrorManager) start(key mirrorKey, t message.Table, r *owner.Replica) {
 	ctx, cancel := context.WithCancel(s.host.Context())
 	task := &mirrorTask{cancel: cancel, done: make(chan struct{}), sought: make(chan [][]byte, 16)}
-	feed := &localFeed{feeds: s.feeds, r: r, table: t.ID}
+	newFeed := func() mirror.Feed {
+		feed := &localFeed{feeds: s.feeds, r: r, table: t.ID}
+		return feed.changed
+	}
 
 	started := s.host.Go(func() {
 		defer close(task.done)
@@ -103,7 +106,7 @@ func (s *mirrorManager) start(key mirrorKey, t message.Table, r *owner.Replica) 
 			Hosts:   s.cfg.Pagers,
 			Dial:    s.cfg.Dial,
 			Log:     s.host.Log(),
-			Changed: feed.changed,
+			NewFeed: newFeed,
 			Sought:  task.sought,
 		})
 	})
@@ -168,7 +171,7 @@ type localFeed struct {
 	cursor uint64
 }
 
-// changed implements mirror.Config.Changed: it waits for changes, and returns their keys. It sets all, which means that any key
+// changed is a mirror.Feed: it waits for changes, and returns their keys. It sets all, which means that any key
 // may have changed, at the first call and whenever the feed no longer has the changes since the cursor.
 func (f *localFeed) changed(ctx context.Context) (keys [][]byte, all bool, err error) {
 	id, err := hex.DecodeString(f.table)

@@ -25,12 +25,16 @@ type Config struct {
 	Hosts   []message.PagerHost
 	Dial    Dialer // connects to Hosts; nil means TCP
 	Log     *slog.Logger
-	// Changed waits until keys of the table have changed in the company, and returns them. all means that any key may have
-	// changed. The first call does not wait, and returns with all set.
-	Changed func(ctx context.Context) (keys [][]byte, all bool, err error)
+	// NewFeed starts following the table's changes in the company. Each run needs a feed of its own, because a run that fails
+	// may not have handled the changes that it has taken.
+	NewFeed func() Feed
 	// Sought delivers the keys of documents that local clients watch. Those that do not exist locally may exist remotely.
 	Sought <-chan [][]byte
 }
+
+// Feed waits until keys of a table have changed, and returns them. all means that any key may have changed. The first call does
+// not wait, and returns with all set.
+type Feed func(ctx context.Context) (keys [][]byte, all bool, err error)
 
 // scanWorkers is how many documents are checked for local edits concurrently.
 const scanWorkers = 16
@@ -66,10 +70,11 @@ func run(ctx context.Context, cfg *Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
+	changed := cfg.NewFeed()
 	var c *copy.Copy // opened in the first iteration, in which all is true
 	var tasks sync.WaitGroup
 	for {
-		keys, all, err := cfg.Changed(ctx)
+		keys, all, err := changed(ctx)
 		if err != nil {
 			return err
 		}
