@@ -29,7 +29,7 @@ var surveyBackoff = backoff.Exponential{First: 20 * time.Millisecond, Max: 250 *
 // Meanwhile a lobby answers the peers' own surveys. enter has no time limit.
 func (s *standalone) enter(ctx context.Context) error {
 	address := s.ports.messages.Addr().String()
-	asked := s.Settings
+	asked := s.Settings // what the flags ask for; the founders are the listed peers
 	asked.Nodes = len(s.Peers)
 	settings, err := asked.NewSettings()
 	if err != nil {
@@ -167,7 +167,7 @@ func (s *standalone) rejoin(
 	me := s.me
 	me.ID = id
 	me.Incarnation = lost.Incarnation + 1
-	me.Memory = lost.Memory
+	me.Memory = lost.Memory                      // the member keeps the capacity that the directory has for it
 	me.adopt(d, via.Report.Record)               // copies the cluster's founding record and settings
 	if _, err := s.settingsFor(me); err != nil { // check the settings first, because retire makes the old files invalid for good
 		return err

@@ -43,7 +43,7 @@ func (s *standalone) join(ctx context.Context) error {
 	defer cancel()
 	c, address, err := s.connect(short, own)
 	if err != nil {
-		if !member || message.CodeOf(err) == message.Forbidden {
+		if !member || message.CodeOf(err) == message.Forbidden { // a refusal of its credentials is not an unreachable peer
 			return err
 		}
 		s.Log.Info("no cluster node is reachable; starting with the stored settings", "error", err)
@@ -103,7 +103,7 @@ func (s *standalone) connect(ctx context.Context, own client.Options) (*client.C
 
 // admit asks the directory to assign this node a new ID.
 func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Directory, record *founding.Record) error {
-	// Predict the ID: the next unused one, unless an earlier attempt was already admitted.
+	// The checks below need the ID, so predict it: the next unused one, unless an earlier attempt was already admitted.
 	me := s.me
 	me.ID = message.NodeID(len(d.Nodes))
 	me.Memory = s.Settings.Memory
@@ -152,7 +152,7 @@ func (m *membership) adopt(d *message.Directory, record *founding.Record) {
 		m.Record = *record
 	} else {
 		m.Record = founding.Record{Settings: d.Settings}
-		founders := d.Nodes[:min(d.Settings.Nodes, len(d.Nodes))]
+		founders := d.Nodes[:min(d.Settings.Nodes, len(d.Nodes))] // they have the lowest IDs
 		for _, n := range founders {
 			m.Hosts = append(m.Hosts, n.Host)
 		}
@@ -223,7 +223,7 @@ func (s *standalone) awaitGuard(ctx context.Context) error {
 				continue
 			}
 			err := s.followGuard(ctx, address, client.Options{})
-			if message.CodeOf(err) != message.Unavailable {
+			if message.CodeOf(err) != message.Unavailable { // the peer is up, so its answer decides
 				return err // nil if the peer has shared its tokens
 			}
 		}

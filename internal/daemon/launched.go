@@ -69,7 +69,7 @@ func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufi
 			}
 		}()
 	} else {
-		n.SetLauncher(nil)
+		n.SetLauncher(nil) // such requests go through other nodes
 	}
 
 	// A user can also start a node in this mode, by supplying its configuration. No host agent then opens the control socket for

@@ -103,7 +103,7 @@ func readMembership(dir string) (membership, error) {
 
 // save replaces join.json in dir. It derives Known from Nodes.
 func (m membership) save(dir string) error {
-	if len(m.Nodes) > 0 {
+	if len(m.Nodes) > 0 { // a file from an older binary has only Known, which must not be lost
 		m.Known = nil
 		for _, n := range m.Nodes {
 			if n.ID != m.ID && n.Address != "" && !n.Gone {
@@ -160,7 +160,7 @@ func temporaryDirectory() (path string, release func(), err error) {
 		return "", nil, failureIfDisk(err, explained)
 	}
 
-	disk := powerfs.WatchTemporary(path)
+	disk := powerfs.WatchTemporary(path) // tells the node's file layer that these files need not survive the process
 	release = func() {
 		disk.Close()
 		_ = os.RemoveAll(path)

@@ -134,7 +134,8 @@ func (s *standalone) place(ctx context.Context) (p placement, err error) {
 	}
 	p.listen = bindAddress(ctx, p.listen, p.advertise)
 
-	// Name the failure domain: localhost for a node on loopback, the hostname with --join, and otherwise the advertised host.
+	// Name the failure domain, so that nodes on one machine get the same name: localhost for a node on loopback, the hostname with
+	// --join, and otherwise the advertised host.
 	p.host = founding.HostOf(p.advertise)
 	if loopback(p.host) {
 		p.host = "localhost"
@@ -184,7 +185,8 @@ func ownHost(ctx context.Context, hosts []string, isLocal func(netip.Addr) bool)
 //
 //   - The host of listen is a name that resolves to loopback, as a Debian host's own name does, or that does not resolve yet, as
 //     with a new pod's name.
-//   - listen is empty, and the advertised host is neither loopback nor an IP address of this machine.
+//   - listen is empty, and the advertised host is neither loopback nor an IP address of this machine. It is then a name or a
+//     forwarded address, which the node may be unable to bind.
 func bindAddress(ctx context.Context, listen, advertise string) string {
 	explicit := listen != ""
 	address := cmp.Or(listen, advertise)
@@ -265,7 +267,7 @@ func localEntries(ctx context.Context, peers []string, listen string) (mine, unr
 		ours = func(a netip.Addr) bool { return slices.Contains(bound, a) }
 	}
 
-	if listen != "" {
+	if listen != "" { // --listen fixes the port, so only the entries with that port can be this node
 		peers = slices.DeleteFunc(slices.Clone(peers), func(p string) bool { return portOf(p) != portOf(listen) })
 	}
 

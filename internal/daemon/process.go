@@ -68,8 +68,8 @@ func limitThreads(spill string) {
 	runtime.GOMAXPROCS(threads)
 }
 
-// threadsFor returns the GOMAXPROCS of a node. processors is the machine's number of processors, and allowed is how many of them
-// the CPU quota permits. The result is higher with --spill, because a thread that is blocked in a page fault counts as running.
+// threadsFor returns the GOMAXPROCS of a node: two to four, or up to eight with --spill, because a thread that is blocked in a page
+// fault counts as running. processors is the machine's number of processors, and allowed is how many of them the CPU quota permits.
 func threadsFor(allowed, processors int, spill bool) int {
 	switch {
 	case !spill:
@@ -170,7 +170,7 @@ func openControlSocket(c launcher.NodeConfig, at ports, guard *auth.Guard) *ctls
 		Outlive:   true, // mapd keeps running if this process dies
 		NodeState: string(message.JSON(peers)),
 	}
-	if address != config.Listen {
+	if address != config.Listen { // the node listens on all interfaces or is forwarded to, so mapd needs its advertised host too
 		config.AdvertiseHost, _, _ = net.SplitHostPort(address)
 	}
 

@@ -83,7 +83,7 @@ func (p Process) Standalone(ctx context.Context, cfg Config) error {
 	s := &standalone{Process: p, Config: cfg, guard: auth.NewGuard(cfg.Node.Tokens)}
 	err := s.run(ctx)
 	if ctx.Err() != nil && !s.me.Started {
-		return nil // stopped while it waited
+		return nil // it was told to stop before it had ever run, as while it waited for its peers
 	}
 	return withoutLauncher(err) // rewords advice that names a command of the launcher
 }
@@ -213,7 +213,7 @@ func (s *standalone) provisional(preferred message.NodeID) (o client.Options, id
 
 // serve runs the node until it is told to stop, fails, or has left the cluster.
 func (s *standalone) serve(ctx context.Context) error {
-	me := s.me
+	me := s.me // a copy that needs no lock; once the node runs, update changes s.me concurrently
 	own, err := s.certificate(me.ID)
 	if err != nil {
 		return err
@@ -287,7 +287,7 @@ func (s *standalone) serve(ctx context.Context) error {
 		return Failure{err}
 	case <-n.Left():
 		fmt.Fprintf(s.Out, "node %s has left the cluster\n", me.ID)
-		defer s.handOverPages(ctx, mapd)
+		defer s.handOverPages(ctx, mapd) // it may take long, so record the removal first
 		return s.update(func(m *membership) { m.Removed = true })
 	}
 }
@@ -394,7 +394,8 @@ func (a rewordedError) Error() string { return a.text }
 func (a rewordedError) Unwrap() error { return a.error }
 
 // withoutLauncher replaces the advice for damaged files and failed disks, which names a command of the launcher. Some of these
-// texts come from the replicated directory, which does not know how a node was started.
+// texts come from the replicated directory, which does not know how a node was started. Such an error is not a mistake in the
+// configuration, so it becomes a Failure (DAEMON6).
 func withoutLauncher(err error) error {
 	if err == nil {
 		return nil

@@ -48,11 +48,11 @@ type companyTotal struct {
 // was added or removed between them, so the counts are from one instant. Otherwise it locks the range, and asks a third time.
 func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err error) {
 	companies := s.CompanyIDs()
-	q := scanRequest{Range: r, mode: message.ScanTotal, limit: 1, coverage: s.Coverage()}
+	q := scanRequest{Range: r, mode: message.ScanTotal, limit: 1, coverage: s.Coverage()} // this mode ignores the limit
 	if len(companies) > 1 {
-		// In a ScanTotal, a budget other than 0 asks for a Conflict if a prepared transaction changes the range. Otherwise the
-		// client would ask for the outcome of each such transaction, which might never end in a large, busy range. After a
-		// Conflict, total locks the range instead.
+		// A prepared transaction that changes the range makes a count uncertain. Normally the reply lists such transactions,
+		// and the client asks for their outcomes, which might never end in a large, busy range. In a ScanTotal, a budget other
+		// than 0 asks for a Conflict instead, after which total locks the range. Locking needs at least two companies.
 		q.budget = 1
 	}
 

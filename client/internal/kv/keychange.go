@@ -60,6 +60,7 @@ func (k Key) complete(ctx context.Context, x *message.Item, ttl time.Duration) (
 		}
 	}
 
+	// Supports may have to read the directory. That read is no part of a transaction or snapshot, hence scope.Without.
 	removesDeadline := x.Kind == message.ExtendKey && ttl == 0
 	switch {
 	case x.IsUpdate() || removesDeadline: // an update depends on the key's present state, as an increment does
@@ -141,7 +142,7 @@ func (k Key) BufferIncrement(ctx context.Context, delta int64, ttl time.Duration
 // Increment adds delta to the key's value. ttl applies only if the key is new.
 func (k Key) Increment(ctx context.Context, delta int64, ttl time.Duration) (r message.IncrementReply, err error) {
 	st, s := k.Store, k.Schema
-	if SnapshotOf(ctx) != nil {
+	if SnapshotOf(ctx) != nil { // the other changes leave this refusal to PutItem
 		return r, ErrSnapshot
 	}
 
@@ -153,6 +154,7 @@ func (k Key) Increment(ctx context.Context, delta int64, ttl time.Duration) (r m
 		return k.incrementInTx(ctx, x, delta)
 	}
 
+	// PutItem returns only a version, so send the CHANGE directly, to get the sum from its reply.
 	items := []message.Item{s.MarkerCheck(), x}
 	a, _, err := st.ChangeChecked(ctx, s.CompanyOf(k.Stored), s, items)
 	if err != nil {

@@ -69,7 +69,8 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 		}
 		v.close(ctx)
 
-		if message.CodeOf(err) == message.Missing && restarts < maxRestarts { // a restore may have replaced the table with another
+		// The table was not found. If a restore has replaced it with another of the same name, read that one.
+		if message.CodeOf(err) == message.Missing && restarts < maxRestarts {
 			d := rpc.CurrentDirectory(ctx, st)
 			current, findErr := st.FindAny(d, s.Name)
 			replaced := findErr == nil && (current.ID != s.ID || d.Fence() != fence)
@@ -78,6 +79,7 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 				continue
 			}
 		}
+		// The only other reason to begin again is a lost view.
 		if !errors.As(err, new(lostView)) || restarts == maxRestarts {
 			return v.schema, err
 		}
@@ -161,13 +163,14 @@ func (v *tableViews) open(caller context.Context, patience time.Duration) error 
 			}
 		case message.OutOfMemory: // a node has too many open views
 			err = message.Errorf(message.Busy, "%v; try again when one of them has finished", err)
-			limit = firstLockLimit / 2 // the loop doubles it, so the next attempt has the first limit
+			limit = firstLockLimit / 2 // a slow link was not the cause, so start again at firstLockLimit (the loop doubles this)
 		default:
 			return err
 		}
 
 		v.close(ctx)
 		if !wait.Sleep(ctx, rand.N(2*openViewsBackoff)) {
+			// Time is up. Report why the last attempt failed, unless it had no error or the caller has given up.
 			if err == nil || caller.Err() != nil {
 				err = rpc.Expired(ctx, "locking the table", "nothing was changed")
 			}
@@ -181,7 +184,7 @@ func (v *tableViews) openAll(ctx context.Context, r Range, limit time.Duration) 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	companies := v.schema.CompanyIDs()
-	whole := r.check(v.schema, digest(nil), 0) // a check of zero keys, which only names the range
+	whole := r.check(v.schema, digest(nil), 0) // a check of zero keys, which only tells the PIN which range to freeze
 	checks := rangeChecks{}
 	for _, c := range companies {
 		checks.add(c, whole)
@@ -280,6 +283,7 @@ func (v *tableViews) page(
 	ctx, cancel := context.WithTimeout(caller, patience)
 	defer cancel()
 
+	// The view exists only on the node that opened it, so ask that node, even if it no longer leads the company.
 	a, err := rpc.AskNode(ctx, v.st, v.nodes[c], v.request(c, message.PinRead, from))
 	for message.CodeOf(err) == message.Busy && wait.Sleep(ctx, rand.N(conflictBackoff)) {
 		a, err = rpc.AskNode(ctx, v.st, v.nodes[c], v.request(c, message.PinRead, from))

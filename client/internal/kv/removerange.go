@@ -105,7 +105,8 @@ func (x *removal) run(ctx context.Context, r Range) error {
 		if err != nil {
 			return err
 		}
-		if changed || !left { // otherwise the next round removes the rest of the same part
+		// The part is finished if removeListed has handled it, or if no keys are left. Otherwise the next round removes its rest.
+		if changed || !left {
 			r.From = t.Next
 		}
 	}
@@ -170,7 +171,7 @@ func (x *removal) removeListed(ctx context.Context, r Range) error {
 		if complete {
 			r.From = page.Next
 			limit = min(2*limit, x.st.PageKeys(MaxPage))
-		} else { // a smaller page is less likely to change before it is removed
+		} else { // list the remaining keys of this page again; a smaller page is less likely to change before it is removed
 			r.From = page.Rows[0].Key
 			limit = max(limit/2, 1)
 		}
@@ -214,10 +215,11 @@ func (x *removal) removePage(ctx context.Context, rows []message.Row) (complete 
 	return !left.Load(), err
 }
 
-// keysPerRemoval is the number of keys that one log entry removes. With their checks, the longest keys still fit into a message.
+// keysPerRemoval is the number of keys in one batch of removePage. With their checks, the longest keys still fit into a message.
 const keysPerRemoval = 500
 
-// dropItems returns the items that remove keys unless they have changed since they were read.
+// dropItems returns the items that remove keys: a check of the table's marker, and then a check and a removal for each key. Under
+// an idempotency key, the check requires the version that was read (see the top of the file).
 func (x *removal) dropItems(rows ...message.Row) []message.Item {
 	// Without an idempotency key any version may be removed. The check of existence then only keeps the count exact.
 	anyVersion := x.keyed == nil && x.st.Directory().Format() >= message.ExistingVersionFormat
@@ -239,7 +241,7 @@ func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []
 	a, failed, err := x.st.ChangeChecked(ctx, c, x.schema, items)
 	switch {
 	case err == nil:
-		x.count(ctx, uint64(len(items)/2)) // two items for each key
+		x.count(ctx, uint64(len(items)/2)) // two items for each key; the division drops the check of the marker
 		return true, nil
 	case failed > 0 && failed <= uint64(len(items)): // the check of one key has failed
 		return false, x.removeBusy(ctx, a.Company, items[failed-1].Key) // failed counts from 1
@@ -326,7 +328,7 @@ func (x *removal) removeLocked(ctx context.Context, c, home message.CompanyID, k
 	case err == nil:
 		err = x.checkAnswered(ctx)
 		if err == nil {
-			err = x.st.ReleaseLock(ctx, c, txn)
+			err = x.st.ReleaseLock(ctx, c, txn) // commits the transaction, which removes the key
 		}
 	}
 	if err == nil {

@@ -32,7 +32,7 @@ type scanRequest struct {
 func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanRequest) (*message.Message, error) {
 	m := message.NewScan(q.mode, q.From, q.Before, uint64(q.limit), q.budget)
 	if q.coverage != 0 { // NewScan has encoded the range as one item, but without a Route, so encode it again
-		items, _ := message.ParseItems(m.Data) // the company refuses a malformed range
+		items, _ := message.ParseItems(m.Data) // none if the range is malformed; the company then refuses the request
 		for _, x := range items {
 			x.Route = q.coverage
 			m.Data = message.AppendItem(nil, &x)
@@ -109,7 +109,7 @@ func (st *Store) advance(ctx context.Context, s *Schema, cur *cursor, q scanRequ
 		rows, cur.resume, err = st.scanStored(ctx, cur.company, q)
 	}
 	if err != nil {
-		cur.resume = q.From
+		cur.resume = q.From // so that a retry, as in ScanCompany, continues at the same key
 		return err
 	}
 

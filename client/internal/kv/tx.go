@@ -134,7 +134,7 @@ func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (k Value, err error) {
 			continue
 		}
 		k.TTL = ttlAfter(x, k.Meets(ExistingVersion), k.TTL)
-		if x.Kind != message.ExtendKey {
+		if x.Kind != message.ExtendKey { // a put makes the key Pending: it exists, but has no version yet; a removal leaves it absent
 			k = Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey, TTL: k.TTL}
 		}
 	}
@@ -177,7 +177,7 @@ func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 	if tx.touches(c, marker) {
 		return
 	}
-	if !slots.HasMarkers(s.Pager) {
+	if !slots.HasMarkers(s.Pager) { // the marker is normally absent, so require that without reading it
 		tx.CheckKey(c, marker, NoVersion)
 		return
 	}
@@ -201,7 +201,8 @@ func (tx *Tx) ReadVersion(c message.CompanyID, key []byte) uint64 {
 	return 0
 }
 
-// touches reports whether the transaction has checked or changed a key.
+// touches reports whether the transaction has checked or changed a key in company c. It is for markers, which each company has
+// separately.
 func (tx *Tx) touches(c message.CompanyID, key []byte) bool {
 	for _, i := range tx.log.ItemsOf(key) {
 		if company, _ := tx.log.At(i); company == c {
@@ -233,7 +234,7 @@ func (st *Store) ExplainConflict(ctx context.Context, c message.CompanyID, x mes
 		}
 
 		// The check was of a row, or of a range of rows (CheckKeys).
-		key, textErr := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:])
+		key, textErr := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:]) // skips the table's ID and the byte of the key space
 		if x.Kind == message.CheckKeys || textErr != nil {
 			return message.Errorf(message.Conflict, "table %s was modified after the transaction read it; nothing was changed", t.Name)
 		}

@@ -36,7 +36,8 @@ func From(ctx context.Context) *Lookups {
 	return l
 }
 
-// Fence returns the fence of the first lookup, which identifies the last restore before it. It is 0 until then.
+// Fence returns the fence of the first lookup, which identifies the last restore before it. It is 0 until then. If the directory
+// has a higher fence, the heap has been restored since the lookup, and the name may stand for other addresses now.
 func (l *Lookups) Fence() uint64 {
 	if l == nil {
 		return 0

@@ -113,7 +113,8 @@ func (t *Tracker) Receive(now time.Duration, from message.NodeID, r Report) {
 	}
 
 	p := &t.peers[from]
-	// The report echoes when this node sent an earlier one, and says how long the peer held that before it replied.
+	// The report echoes when this node sent an earlier one, and says how long the peer held that before it replied. Echo is 0 if
+	// the peer has had no report yet. An echo from the future, or an implausibly long trip, is no measurement either.
 	trip := now - r.Echo - r.Held
 	if r.Echo > 0 && r.Echo <= now && trip < MaxTimeout {
 		if r.Echo != p.last.Echo { // reports that queued up while this node was paused count once
@@ -133,8 +134,8 @@ func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (
 	own := Report{Sent: now, Sync: t.Disk.Usual(), CurrentSync: t.Disk.current(now)}
 
 	// These functions return the timeouts that this node needs in order to form a majority with the peer p. The slower of the two
-	// disks counts. There is one exception: tolerated(a, b) returns the sync time a, but 0 if a is so much longer than b that
-	// nobody should wait for that disk.
+	// disks counts, except for a disk that nobody should wait for: tolerated(a, b) returns the sync time a, but 0 if a is far
+	// longer than b (TIMING4). The peer's usual sync time always counts. If the peer alone is slow, ofMajority prefers other peers.
 	usualTimeout := func(p *peer) time.Duration {
 		return Election(p.roundTrip(), max(p.last.Sync, tolerated(own.Sync, p.last.Sync)))
 	}
@@ -266,7 +267,7 @@ func (t *Tracker) Timeouts(now time.Duration, leader message.NodeID) Timeouts {
 	p := t.peer(leader)
 	if p.alive(now) {
 		own.Usual = max(own.Usual, p.last.Timeouts.Usual)
-		own.Current = max(own.Current, p.last.Timeouts.Usual)
+		own.Current = max(own.Current, p.last.Timeouts.Usual) // Current is never below Usual
 	}
 	if p.current(now) {
 		own.Current = max(own.Current, p.last.Timeouts.Current)

@@ -447,7 +447,7 @@ func (b *Board) account(c *Copy) {
 				continue
 			}
 
-			// A watched copy gives up only its content.
+			// A watched copy gives up only its content. Its rev and hash still show whether a watcher is up to date.
 			old.state = &State{Rev: old.state.Rev, Gone: old.state.Gone, Hash: old.state.Hash}
 			old.history = nil
 			b.updateLRU(old)

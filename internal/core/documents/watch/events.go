@@ -130,7 +130,7 @@ func (w *Watcher) pop() *item {
 func (b *Board) SuspendIfIdle(w *Watcher) bool {
 	reachabilityChanged := (w.unreachable > 0) != w.toldUnreachable
 	hasItems := w.head < len(w.queue) || len(w.parked) > 0
-	if w.woken && (reachabilityChanged || hasItems) {
+	if w.woken && (reachabilityChanged || hasItems) { // without woken, Next has run dry, and nothing has happened since
 		return false
 	}
 	w.woken = false

@@ -114,7 +114,7 @@ func (b *Board) reportLosses(f *feed) {
 		}
 
 		for _, it := range c.items {
-			seen := f.loss(c.Key, max(it.rev, it.sameRev))
+			seen := f.loss(c.Key, max(it.rev, it.sameRev)) // the last rev that has the watcher's content
 			lost := cmp.Or(seen, written)
 			unreported := lost.after != 0 && lost.after > it.reportedLoss
 			if unreported && it.hasContent() {
@@ -236,7 +236,7 @@ func (b *Board) setState(c *Copy, next *State) {
 		}
 	}
 	c.state = next
-	c.stale = c.knownIndex < c.requiredIndex
+	c.stale = c.knownIndex < c.requiredIndex // the new state may still lack a change that is required
 	for _, it := range c.items {
 		b.queue(it)
 	}
@@ -327,7 +327,7 @@ func (c *Copy) NeededIndex() uint64 { return max(c.knownIndex, c.partialIndex, c
 // Got processes the result of a read: s is the document's state as of exactly the log entry index.
 func (b *Board) Got(c *Copy, index uint64, s *State) {
 	c.reading = false
-	c.answered = c.requests // only one read is in flight at a time
+	c.answered = c.requests // this read was the last request, because no other read or check is sent during a read
 	if b.copies[c.Key] != c {
 		return // nobody watches it any more
 	}
@@ -350,10 +350,10 @@ func (b *Board) Got(c *Copy, index uint64, s *State) {
 	for i := range late {
 		b.applyChange(c, &late[i]) // skips the changes that the reply already includes
 	}
-	if c.knownIndex >= c.requiredIndex {
+	if c.knownIndex >= c.requiredIndex { // needed if the reply showed no change, so that setState was not called
 		c.stale = false
 	}
-	if len(c.items) == 0 && s.Gone {
+	if len(c.items) == 0 && s.Gone { // a copy with neither watchers nor content is of no use
 		b.forget(c)
 	}
 	for _, it := range c.items {
@@ -451,7 +451,7 @@ func (b *Board) Checked(k Check, index uint64, holds bool) {
 	}
 
 	switch {
-	case c.state.checkedRev() != k.Rev: // it has changed meanwhile
+	case c.state.checkedRev() != k.Rev: // the copy has changed since the check was sent, so the reply says nothing about it
 	case holds:
 		c.knownIndex = max(c.knownIndex, index)
 		c.answered = max(c.answered, k.request)
