@@ -42,7 +42,8 @@ type Config struct {
 	Learn    func(*message.Directory)  // applies a directory, unless it is older than the node's
 }
 
-// Service maintains the table of addresses.
+// Service maintains the table of addresses. For each node, the table has the address of the latest start that is known. A
+// start is one process of a node, identified by its incarnation and boot number.
 type Service struct {
 	host service.Host
 	cfg  Config
@@ -76,6 +77,7 @@ func (s *Service) Service() service.Service {
 func (s *Service) handle(m *message.Message, reply service.Reply) {
 	var theirs []message.Node
 	// Only members send a table (DISCOVERY2); a probe comes from a client.
+	// The argument seen is false, because the entries are second-hand.
 	if m.Source != message.NoNode && json.Unmarshal(m.Data, &theirs) == nil {
 		s.merge(theirs, false)
 	}

@@ -98,6 +98,7 @@ func (m *Master) HasYielded(company message.CompanyID, leads bool, term uint64) 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	yieldedIn, yielded := m.yielded[company]
+	// Leading in the same term is not enough, because the user's transfer may still be in progress.
 	if yielded && leads && term > yieldedIn {
 		delete(m.yielded, company)
 		yielded = false

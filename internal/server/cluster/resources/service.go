@@ -124,9 +124,9 @@ func (s *Service) tick() {
 	}
 }
 
-// needsLess reports whether this node leads a company that no longer needs its share of the memory. c.Need is the usage that the
-// last NEEDS recorded for it. The company qualifies if that was at least half of its capacity, and it now uses less than half of
-// that.
+// needsLess reports whether this node leads a company that no longer needs its share of the memory. c.Need is the usage that
+// the last NEEDS recorded for the company. The company qualifies if c.Need is at least half of its capacity, and its present
+// usage is less than half of c.Need.
 func (s *Service) needsLess(c message.Company) bool {
 	r := s.host.Replica(c.ID)
 	if c.Need < c.Capacity/2 || c.Need == 0 || r == nil || !r.Leads() {
@@ -171,7 +171,8 @@ func (s *Service) diskReserve(total uint64, alarm bool) uint64 {
 	return margin + snapshot
 }
 
-// report records this node's resources in the directory. It keeps the recorded memory unless the data fits into a smaller one.
+// report records this node's resources in the directory. want is the record as it should be. If want has less memory than is
+// recorded, the recorded size stays until mayShrink has confirmed that the data fits.
 func (s *Service) report(d *message.Directory, want message.Node) {
 	ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 	defer cancel()

@@ -46,7 +46,12 @@ var (
 	largeBuffers  = sync.Pool{New: func() any { return new(aligned(largeBuffer)) }}
 )
 
-// logFile is an open log. One goroutine appends, while others may sync or read it. Its fields are mostly offsets in the file:
+// logFile is an open log. One goroutine appends, while others may sync or read it.
+//
+// A log may have a journal, which is one file that takes the appends of several logs so that they share a sync (journal.go).
+// The log's Sync then only records a request, and the journal's next Commit makes the data durable.
+//
+// The fields are mostly offsets in the file:
 //
 //	base ≤ written ≤ end()    the file has the data before written, and buffer has the data from base to end()
 //	written < journaled       the data between them is durable only in the journal

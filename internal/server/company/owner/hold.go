@@ -23,7 +23,8 @@ import (
 // message when the log has saved the update (capture), because that happens in a fixed order. It discards the transport's copy
 // (withoutHeld).
 //
-// The lease guard sees each message before it is queued, so the queue acts only as a part of the network (STEPPING1).
+// The lease guard (leaseguard.go) filters Raft's messages to keep leader leases safe. It sees each message before it is
+// queued, so the queue acts only as a part of the network (STEPPING1).
 //
 //	Raft ─▶ capture ─▶ lease guard ─▶ pending ─▶ take ─┬─▶ transmit   the user delivers the message
 //	                                                   └─▶ discard    the user drops it
@@ -69,7 +70,8 @@ func (h *Host) Hold(id *message.CompanyID) {
 	}
 }
 
-// holds reports whether a shard belongs to the held company.
+// holds reports whether a shard belongs to the held company. A shard is Dragonboat's ID of a Raft group, which combines the
+// company's ID and its generation.
 func (h *Host) holds(shard uint64) bool {
 	held := h.held.Load()
 	id, _ := splitShard(shard)
@@ -247,7 +249,8 @@ func (r *Replica) transmit(p *heldMessage) error {
 	return t.owner.Carrier.SendRaft(p.to.node, p.to.incarnation, parts...)
 }
 
-// discard drops a message that was queued.
+// discard drops a message that was queued. The trace shows it as sent and then dropped, like a message that the network has
+// lost.
 func (r *Replica) discard(p *heldMessage) {
 	if p.snapshot != nil {
 		p.snapshot <- false

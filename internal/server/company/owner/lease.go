@@ -38,8 +38,8 @@ const keepLeaseFor = 10 * time.Second
 // lease and no entry is being applied. A larger read would delay the requests that arrive after it.
 const maxInlineRead = 64 << 10
 
-// hasLease reports whether this replica holds a lease, so that no other replica can have become the leader yet. If so, whatever
-// it read before the call was current when it was read.
+// hasLease reports whether this replica holds a lease, so that no other replica can have become the leader yet. If it does,
+// any data that the caller read before the call was current at the time of that read.
 func (r *Replica) hasLease() bool { return r.leaseRemaining(r.lease.Load()) > 0 }
 
 // leaseRemaining returns the time until a lease expires. The result is not positive if the lease is nil, expired or revoked, or
@@ -48,6 +48,7 @@ func (r *Replica) leaseRemaining(lease *leaderLease) time.Duration {
 	if lease == nil || lease.leadership != r.lead.Load() || !lease.leadership.mine {
 		return 0
 	}
+	// A leadership has a global term, which includes the company's generation. revokedTerm is a plain Raft term.
 	revoked := raftTerm(lease.leadership.term) <= r.revokedTerm.Load()
 	if revoked || lease.memberChanges != r.memberChanges.Load() {
 		return 0

@@ -28,8 +28,8 @@ type request struct {
 //
 //	put ──▶ queued (items) ──take──▶ in flight ──done──▶ answered
 //
-// A replica has one queue for writes and one for reads. Its workers wait in take until the method due lets them go. When that is
-// depends on the queue's mode, of which the first that applies counts:
+// A replica has one queue for writes and one for reads. A queue's workers wait in take until the method due reports that a
+// batch may go. The table shows when that happens in each mode. If several modes apply, the first one decides.
 //
 //	stopped    never: paused is set, or gathering is not 0
 //	held       at once, because under `raft hold` the entries in flight may never finish
