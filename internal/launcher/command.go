@@ -118,7 +118,8 @@ func (l *Launcher) Resume(ctx context.Context, id message.NodeID) error {
 // signalTimeout limits the wait for a host agent to pause or resume a node.
 const signalTimeout = 30 * time.Second
 
-// changeRunState sends a signal to a running or paused node and records its new state, unless check returns an error.
+// changeRunState sends a signal to a running or paused node and records its new state, unless check returns an error. check is
+// called with l.mu held.
 func (l *Launcher) changeRunState(
 	ctx context.Context,
 	id message.NodeID,
@@ -170,8 +171,8 @@ func (l *Launcher) changeRunState(
 // new incarnation that copies all its data from other nodes. If ctx ends first, the node continues to start. progress may be nil.
 //
 // It claims the node, completes any wipe (prepareRevive), starts the process (relaunch), and waits. l.mu is not held between
-// those steps, so the node may be killed or revived again meanwhile. A changed m.run shows that the node's state is no longer
-// this call's.
+// those steps, so the node may be killed or revived again meanwhile. Each start of a node is a run, and gets a new number in
+// m.run. If that number has changed, another call has taken over the node, and this one must leave its state alone.
 func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, progress func(string)) error {
 	if progress == nil {
 		progress = func(string) {}

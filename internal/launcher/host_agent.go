@@ -131,8 +131,9 @@ type child struct {
 	reported chan struct{} // closed when the exit has also been reported
 }
 
-// spawner starts processes. The kernel sends the parent-death signal when the thread that started a process exits, so this
-// goroutine stays locked to its thread until shutdown.
+// spawner starts processes. A node is started with a parent-death signal, so that it dies with the host agent. The kernel
+// sends that signal as soon as the thread that started the process exits, even if the host agent still runs. So this goroutine
+// stays locked to its thread until shutdown.
 func (h *hostAgent) spawner() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

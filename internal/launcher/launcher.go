@@ -387,7 +387,8 @@ func (l *Launcher) startAll(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// startFirst starts a node during cluster startup. A failure is recorded in the node's state, where awaitAll finds it.
+// startFirst starts a node's first run under this launcher. A failure is recorded in the node's state, where awaitAll finds
+// it.
 func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	l.mu.Lock()
 	// While waiters is positive, the node's exit causes no notice, because Start reports it. markFormed undoes this.

@@ -370,6 +370,7 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 	// words is the fault as a shell command, and victim is the node of a kill or pause. Links is the network topology. A skipped
 	// fault is counted in status.Passed.
 	words, victim, ok := p.choose(r, k.l.Directory().Links())
+	// The target is safe only according to the report r, so that report must still be current.
 	if !ok || !slices.Equal(states, k.l.fingerprint()) { // no safe target, or the cluster has changed since the status check
 		k.update(func(status *message.Monkey) { status.Passed++ })
 		return
@@ -563,8 +564,8 @@ func (k *monkey) countElections(ctx context.Context) {
 	})
 }
 
-// verify compares the replicas of all companies, and stops the monkey if they differ. While a replica is missing, it retries
-// if again returns true.
+// verify compares the replicas of all companies, and stops the monkey if they differ. If some owner could not be compared,
+// verify calls again, and repeats the comparison if that returns true. Otherwise the partial comparison counts as one.
 func (k *monkey) verify(ctx context.Context, again func() bool) {
 	// The comparison reads all data, so the timeout applies to each of its steps, and not to the whole.
 	ctx = wait.WithStepTimeout(ctx, monkeyCleanupTimeout)

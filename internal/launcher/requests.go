@@ -161,7 +161,8 @@ func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply f
 	}
 }
 
-// execute runs a request that has acquired a slot. Read-only requests bypass deduplication.
+// execute runs a request that has acquired a slot. The read-only requests, FAULTS and CHRONICLE, bypass deduplication, because
+// repeating them is harmless.
 func (l *Launcher) execute(
 	m *message.Message,
 	via message.NodeID,

@@ -67,7 +67,8 @@ type frame struct {
 	written chan struct{} // if not nil, closed when the frame has been written
 }
 
-// link is one end of the connection between the launcher and a supervisor. Frames can be sent before it is connected.
+// link is one end of the connection between the launcher and a supervisor, which is the process that runs one rank. Frames can
+// be sent before the link is connected; they wait in its queue until run starts.
 //
 // It carries the three standard streams in chunks, with flow control: a sender may have window chunks of a stream in flight, and
 // the receiver acknowledges each one when it has consumed it. So a received chunk always fits into its channel (RANKS3).

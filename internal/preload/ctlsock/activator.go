@@ -60,6 +60,9 @@ const LeaveTime = 30 * time.Second
 // Activator implements socket activation. It listens on a node's control socket and starts mapd when a program connects, so a
 // cluster without programs pays nothing for it.
 //
+// mapd is two processes: a supervisor, which the Activator starts, and the worker that serves the programs. An orphan is a
+// mapd whose node has exited. The node's next process adopts it instead of starting another.
+//
 // Its main goroutine (run) alternates between two states:
 //
 //	awaitProgram   no mapd runs; wait for a pending connection, but leave it for mapd to accept
@@ -444,7 +447,8 @@ func (p *Activator) Update(change func(*Config)) {
 	wait.Signal(p.changed)
 }
 
-// Leave starts mapd's shutdown and waits until it no longer needs the cluster. mapd still stores pages for other nodes.
+// Leave starts mapd's shutdown and waits until it no longer needs the cluster. Unlike HandOver, it does not set
+// Config.Outlive, so mapd still stores pages for other nodes.
 func (p *Activator) Leave() {
 	ctx, cancel := context.WithTimeout(context.Background(), LeaveTime+time.Second)
 	defer cancel()
