@@ -81,10 +81,10 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 			continue
 		}
 
-		// Run the command. If it takes nodes out, awaitOwners first waits while companies lack owners. If that fails, the
-		// command could lose data, and refuse records it as not injected.
+		// Run the command. A command that takes nodes out could lose data while a company lacks owners, so awaitOwners first
+		// waits until none does. If that wait fails, refuse records the command as not injected.
 		//
-		// The calls of resolve are for a given script, which may have victims too. For a plan they change nothing.
+		// The calls of resolve are for a given script, which may have victims too. A plan's command was resolved above.
 		at := p.now()
 		var waited time.Duration // the time spent on membership: in awaitOwners, and in a command that adds or removes a node
 		if err := p.awaitOwners(ctx, c, steps[i+1:]); err != nil {
@@ -161,7 +161,8 @@ func (p *player) do(ctx context.Context, c Command) {
 	}
 }
 
-// blocks reports whether the command returns only when its effect is over.
+// blocks reports whether the command returns only when its effect is over. "kill all" is the power failure of all nodes, which
+// also starts them again.
 func (c Command) blocks() bool { return c.changesMembership() || c.Verb == "kill all" }
 
 // afterBlackout updates the state after a power failure of all nodes. err is the result of that command. If it failed, it is

@@ -176,8 +176,8 @@ func (s *snapshotWorkload) count(ctx context.Context, stop <-chan struct{}) {
 	}
 }
 
-// increment changes a counter from n to n+1. The counter has one writer and only grows, so the swap is safe to retry, and a delayed
-// attempt has no effect.
+// increment changes a counter from n to n+1. The counter has one writer and only grows, so the swap is safe to retry, and a
+// delayed attempt has no effect. increment returns false if it has reported a violation, or if the drill stops first.
 func (s *snapshotWorkload) increment(ctx context.Context, stop <-chan struct{}, a message.Addr, n uint64) bool {
 	for {
 		call, cancel := context.WithTimeout(ctx, s.cfg.Timeout)

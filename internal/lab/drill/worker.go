@@ -54,8 +54,8 @@ const (
 	bigBlock   = 1 << 16 // added to the size of every fourth allocation
 )
 
-// size returns the next cell number and a nearly unique allocation size. If the reply to a malloc is lost, its address is
-// unknown, and the size is the only way to recognize the allocation in the table.
+// size returns the next cell number and a nearly unique allocation size. The size must be recognizable: if the reply to a
+// malloc is lost, its address is unknown, and only the size identifies the allocation in the allocation table.
 func (w *sharedWork) size(minSize uint64) (number, size uint64) {
 	number = w.numbers.Add(1)
 	size = minSize + number%sizePeriod

@@ -50,6 +50,7 @@ func (k pageState) sees(v uint64) (pageState, bool) {
 }
 
 // absorb returns the state after the holder has cached a write of v.
+// An earlier pending value may or may not have been flushed by now, so it joins base, exactly as it does in lose.
 func (k pageState) absorb(v uint64) pageState {
 	return pageState{base: k.lose().base, last: v, pending: true}
 }
@@ -81,7 +82,8 @@ func (s backState) each(f func(pageState) pageState) backState {
 	return backState{parts: [2]pageState{f(s.parts[0]), f(s.parts[1])}, holder: s.holder}
 }
 
-// logged returns the state in which the Raft log has one of the given values, and nothing is pending.
+// logged returns the state in which the Raft log has one of the given values, and nothing is pending. The values must be
+// sorted.
 func logged(values ...uint64) backState {
 	return backState{parts: [2]pageState{{base: values}, {base: values}}}
 }

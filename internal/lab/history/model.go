@@ -11,7 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// newModel converts a sequential specification for porcupine.
+// newModel converts a sequential specification for porcupine. An Op holds both a call and its result, so it is passed as
+// porcupine's input, and porcupine's output is unused.
 func newModel[S any](initial S, step func(S, Op) (S, bool), format func(S) string) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return initial },
@@ -65,7 +66,8 @@ func (e Extent) end() message.Addr { return e.Addr + message.Addr(e.Size) }
 
 func (e Extent) String() string { return fmt.Sprintf("%s+%d", e.Addr, e.Size) }
 
-// tableModel specifies a set of allocations that never overlap. States are immutable.
+// tableModel specifies the allocation table: a set of allocations that never overlap. A state is a slice that is sorted by
+// address. The search returns to earlier states, so tableStep copies the slice before it changes it.
 func tableModel() porcupine.Model {
 	format := func(live []Extent) string { return "{" + Join(live, " ", Extent.String) + "}" }
 	m := newModel(nil, tableStep, format)

@@ -216,6 +216,7 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 func (c content) save(o Op, expiring bool) (saved content, ok bool) {
 	if o.Unknown { // for a snapshot, this means that it may hold anything
 		c = content{unknown: true}
+		// The snapshot was taken all the same. Clearing the flag lets during, below, take the value from o.Got.
 		o.Unknown = false
 	}
 

@@ -29,7 +29,7 @@ const (
 	maxPrefixes = 1 << 19 // that one search remembers
 )
 
-// prefix is the outcome of a legal order of the first calls to an object. The calls are numbered in the order of their returns.
+// prefix is one node of the search: the state after a legal order of some calls, and the calls that could come next.
 type prefix struct {
 	objectState       // the content (now), the snapshots (saved), and two stamps that constrain the order (restored, refused)
 	due         int   // the first call that has not taken effect; all earlier ones have, or never will
@@ -77,7 +77,8 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 	s.restores = nil
 	s.stack = nil
 
-	// Fill s.begin and s.restores. A call becomes open with the first call that returns after it has begun, at the latest itself.
+	// Fill s.begin and s.restores. A call o becomes open as soon as the due call is one that returns after o has begun. At the
+	// latest, that is o itself.
 	for i, o := range ops {
 		first := sort.Search(i, func(j int) bool { return ops[j].Return >= o.Call })
 		s.begin[first] = append(s.begin[first], i)

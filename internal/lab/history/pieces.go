@@ -50,8 +50,8 @@ func halves(ops []Op) [][]Op {
 	return [][]Op{ops}
 }
 
-// cuts returns the positions at which no call is in flight, nearest to the middle first. It returns only a few, because if those are
-// unusable, the others usually are too.
+// cuts returns the positions at which no call is in flight, nearest to the middle first. Position i means that all of ops[:i]
+// returned before ops[i] began. cuts returns only a few, because if those are unusable, the others usually are too.
 func cuts(ops []Op) []int {
 	var all []int
 	latest := int64(0)

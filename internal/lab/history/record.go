@@ -59,7 +59,8 @@ func (r *Recorder) LastLog() *Log {
 	return l
 }
 
-// Mallocs returns the acknowledged allocations, and the sizes of the mallocs that were not answered.
+// Mallocs returns the acknowledged allocations, and the sizes of the mallocs that were not answered. It reads the clients'
+// logs, which have no lock, so no client may be recording a call meanwhile.
 func (r *Recorder) Mallocs() (acked map[Extent]bool, lost []uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -2,8 +2,8 @@ package history
 
 import "slices"
 
-// unseen replaces every written value that no call observed. It has all bits set except the spare bits, which are the low bits
-// that a written value leaves clear for additions (see MakeValue).
+// unseen is the placeholder that resolve puts in place of every written value that no call observed. It has all bits set
+// except the spare bits, which are the low bits that a written value leaves clear for additions (see MakeValue).
 const unseen = ^uint64(0) >> valueSpare << valueSpare
 
 // resolve removes the uncertainty of writes with an unknown outcome. The result is legal if and only if ops is. Such a write is

@@ -36,7 +36,8 @@ func Shrink(s Space, ops []Op, deadline time.Time) []Op {
 	return ops
 }
 
-// beginning returns the shortest illegal prefix of a history.
+// beginning returns the shortest illegal prefix of a history. Later calls cannot make an illegal prefix legal, so a binary
+// search over the times of the returns finds it.
 func beginning(ops []Op, illegal func([]Op) bool) []Op {
 	var ends []int64
 	for _, o := range ops {

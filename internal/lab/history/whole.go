@@ -49,7 +49,8 @@ func findSimpleViolation(k Key, ops []Op) *Finding {
 // findingFunc creates a finding about the key that is being checked.
 type findingFunc func(check, format string, args ...any) *Finding
 
-// checkValues checks a key that is changed only by writes and swaps, with unique values (HISTORY4).
+// checkValues checks a key that is changed only by writes and swaps, with unique values (HISTORY4). ops must be sorted by
+// Call.
 func checkValues(ops []Op, finding findingFunc) *Finding {
 	writes := map[uint64]Op{} // by value, the call that wrote it or may have
 	var acked []Op            // those that were acknowledged
@@ -99,7 +100,8 @@ func lostOrStale(ops []Op, read, write Op, finding findingFunc) *Finding {
 	return finding(Lost, "%s was acknowledged, but the later %s returned an older value", write, read)
 }
 
-// checkSum checks a counter. Its value is at least the sum of the earlier acknowledged additions, and at most the sum of all.
+// checkSum checks a counter, whose calls must be sorted by Call. The value that a call finds is at least the sum of the
+// additions that were acknowledged before it began, and at most the sum of all additions.
 func checkSum(ops []Op, finding findingFunc) *Finding {
 	var minSum, maxSum uint64
 	var adds []Op
@@ -221,7 +223,8 @@ func idle(ops []Op) []Finding {
 	return []Finding{{Check: Idle, Text: text}}
 }
 
-// reused finds reads after a free that still saw what the freed allocation held.
+// reused finds reads after a free that still saw what the freed allocation held. Such a read (a Peek) may legally succeed,
+// because the address may have been allocated again. So only a value that was written to the freed cell itself is a violation.
 func reused(ops []Op) []Finding {
 	written := map[uint64]Op{}
 	for _, o := range ops {

@@ -92,6 +92,7 @@ func (c *client) begin(abandon func()) (end func()) {
 
 // timeout chooses the timeout of an operation.
 func (c *client) timeout() int64 {
+	// Without faults, every operation must finish (SIM8), so the client waits much longer.
 	if c.w.faultFree {
 		return finishTimeout / 2
 	}
@@ -349,6 +350,7 @@ func (c *client) accessEdge(
 	done func(data []byte),
 ) {
 	end := c.begin(unknown)
+	// The argument 0 is the number of previous attempts.
 	c.access(h.addressOf(which), *m, timeout, 0, func(a *message.Message) {
 		switch {
 		case a == nil:

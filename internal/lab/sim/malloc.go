@@ -36,7 +36,7 @@ type mallocCall struct {
 	blocks []message.Block // one for each company; the first is the home's
 }
 
-// allocation is a client's record of an allocation.
+// allocation is a client's record of an allocation. Variables of this type are usually named h.
 type allocation struct {
 	name          string // for the story
 	size          uint64
@@ -262,7 +262,8 @@ func (c *client) debit(id message.CompanyID, size uint64) {
 	c.freeSpace[id] -= min(c.freeSpace[id], block.Footprint(size))
 }
 
-// spread divides size among as few companies as possible, in whole pages, starting with the one that has the most free space.
+// spread divides size among as few companies as possible, starting with the one that has the most free space. Every block but
+// the last is a whole number of pages. spread returns nil if the estimated free space is not enough.
 func (c *client) spread(size uint64) (blocks []message.Block) {
 	order := make([]message.CompanyID, 0, len(c.freeSpace))
 	for id := 1; id < len(c.freeSpace); id++ {

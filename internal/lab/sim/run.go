@@ -8,8 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// Run plays one history: a fault-free setup, a phase with faults, and a fault-free phase in which all operations must finish. Then
-// it checks the history. A history that fails is replayed to record its story.
+// Run plays one history: a fault-free setup, a phase with faults, and a fault-free phase in which all operations must finish.
+// Then it checks the history. A history that fails is replayed with Config.Tell set, to record its story. The replay has the
+// same events, because the simulation is deterministic.
 func Run(c Config) Result {
 	r := play(c)
 	if r.Failed() && !c.Tell {
@@ -80,7 +81,8 @@ func (w *world) simulate() {
 	}
 }
 
-// settle runs until the clients and then the cluster are idle, and reports whether that happened.
+// settle runs until the clients and then the cluster are idle, and reports whether that happened. If it did not, the history
+// fails, with a message that begins with the text work.
 func (w *world) settle(work string) bool {
 	if w.run(w.clientsIdle) && w.run(w.clusterIdle) {
 		return true

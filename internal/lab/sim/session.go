@@ -269,7 +269,8 @@ func (c *call) accept(from message.NodeID, a *message.Message) {
 	c.finish(a)
 }
 
-// later makes the next attempt after a pause.
+// later makes the next attempt after a random delay of one to two times pause. It does nothing if the attempt's timer has
+// started another attempt by then.
 func (c *call) later(pause int64, hint message.NodeID) {
 	try := c.try
 	c.s.w.after(pause+c.s.w.rng.Int64N(pause+1), func() {

@@ -8,8 +8,10 @@ import (
 	"dmalloc/message"
 )
 
-// Subjects of story lines, in addition to individual words, counters, registers, allocations and companies. A story is the event
-// log of a history, filtered by the subject of its failure.
+// A story is the event log of a history. Each line has a subject, and so does the failure. The story keeps only the lines
+// whose subjects are relevant to that of the failure (isRelevant).
+//
+// Most subjects are the name of one word, counter, register, allocation or company. These are the others.
 const (
 	aboutBank      = "the bank"
 	aboutEdits     = "documents"

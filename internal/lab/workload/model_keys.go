@@ -88,7 +88,8 @@ func (m *model) existing(prefix string, keys []string) []string {
 	})
 }
 
-// anyCondition returns a random condition for a change of a key, which may or may not hold.
+// anyCondition returns a random condition for a change of a key, which may or may not hold. AnyVersion is listed twice, which
+// makes it twice as likely.
 func (m *model) anyCondition(key string) uint64 {
 	k := m.keys[key]
 	return oneOf(m.rng, client.AnyVersion, client.AnyVersion, client.NoVersion, client.ExistingVersion, k.version, k.outdated)
@@ -109,7 +110,8 @@ func (m *model) keyChange(key string) client.TxChange {
 	return x
 }
 
-// misses reports whether a change needs a key that does not exist.
+// misses reports whether a change needs an existing key, and the model's copy has none. The change must then fail with
+// Missing.
 func (m *model) misses(x client.TxChange) bool {
 	createsKey := x.Kind == client.TxIncrement || (x.Kind == client.TxPut && x.TTL != client.KeepTTL)
 	return !m.keys[x.Key].exists && !createsKey

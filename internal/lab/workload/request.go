@@ -108,7 +108,8 @@ func (q *request) cancelable() bool {
 // needsOutcome reports whether a script ends if the request fails.
 func (q *request) needsOutcome() bool { return q.step || q.unrecorded }
 
-// retriedBy reports whether a caller can safely send the request again.
+// retriedBy reports whether a caller can safely send the request again: either it has an idempotency key, or it is a plain
+// read.
 func (q *request) retriedBy(by caller) bool {
 	plainRead := !q.changes() && !q.noCell && !q.once
 	return by.key != "" || plainRead
@@ -122,7 +123,8 @@ func (q *request) needsNoSpace() bool {
 	return deletes || overwrites
 }
 
-// reserve adds n to the number of requests in progress on each of q's cells. Set.mu is held.
+// reserve adds n to the number of requests in progress on each of q's cells, which maxOpen limits. A request is reserved
+// before perform sends it, and release ends the reservation. Set.mu is held.
 func (q *request) reserve(n int) {
 	for _, c := range q.cells {
 		c.open += n
@@ -207,6 +209,7 @@ func (r *run) perform(q *request, rng *rand.Rand) {
 	defer r.release(q)
 	if q.script != nil {
 		began := r.begin()
+		// Between begin and recorded, Settle keeps the part of the histories that this script may still overlap.
 		defer r.recorded(began)
 		q.script(rng)
 		r.mu.Lock()

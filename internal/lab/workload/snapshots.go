@@ -31,7 +31,7 @@ func (s *Set) Snapshot() (saved *Saved, end func()) {
 	})
 }
 
-// omitted reports whether the snapshots of the cluster's format lack a cell.
+// omitted reports whether snapshots leave out a cell. That applies to registers, in data formats before message.BackupsFormat.
 func (s *Set) omitted(c *cell) bool {
 	return c.kind == registerCell && s.clusterFormat.Load() < message.BackupsFormat
 }
@@ -57,8 +57,10 @@ func (s *Set) Restore(saved *Saved) (end func()) {
 }
 
 // resumeDrop handles a snapshot that was taken while the cell's table was being dropped. After a restore of that snapshot, the
-// nodes may finish the drop, so resumeDrop adds an optional removal to the history, from the stamp from on. It must run at the
-// end of the restore, because only then has Moved ended and recorded the requests to the old cluster.
+// nodes may finish the drop. So resumeDrop adds an optional removal to the history, which can take effect at any time after
+// the stamp from.
+//
+// It must run at the end of the restore, because only then has Moved ended and recorded the requests to the old cluster.
 func (saved *Saved) resumeDrop(c *cell, from int64) {
 	removal := func(o history.Op) bool {
 		overlaps := o.Call < saved.end && saved.call < o.Return
