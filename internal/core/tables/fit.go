@@ -86,7 +86,7 @@ func (m *mismatch) refusal() error {
 		return invalid("the value %s", m.reason)
 	case !m.named:
 		return invalid("element %s %s", path, m.reason)
-	case !strings.Contains(path, `"`): // otherwise under has quoted a part of it
+	case !strings.Contains(path, `"`): // quote the path, unless the method under has already quoted a part of it
 		path = `"` + path + `"`
 	}
 	return invalid("field %s %s", path, m.reason)
@@ -229,7 +229,8 @@ func (t *Type) fitList(list []any, depth int) (any, *mismatch) {
 	return list, nil
 }
 
-// fitMembers checks an object. A null in an optional field means that the field is absent.
+// fitMembers is fit for a JSON object, whose type is object, map or any. It converts the members in place. A null in an optional
+// field means that the field is absent.
 func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
 	if depth == 0 {
 		return nil, tooDeep()

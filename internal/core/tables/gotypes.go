@@ -26,7 +26,7 @@ var (
 	}()
 )
 
-// fromGo converts a Go value to a generic one.
+// fromGo converts a Go value to a generic one. mode is goEncoder or emptyEncoder.
 func fromGo(v any, mode cbor.EncMode) (x any, err error) {
 	if err := checkGo(reflect.ValueOf(v), maxGoDepth); err != nil {
 		return nil, err
@@ -41,9 +41,11 @@ func fromGo(v any, mode cbor.EncMode) (x any, err error) {
 	return x, nil
 }
 
-// fillNils replaces the nil slices and maps in x with empty ones, except where the type gives null a meaning. In x, a nil slice, a
-// nil map and a nil pointer all look alike. empty is the same Go value as converted by emptyEncoder, in which only the pointers
-// are still nil, so the replacement for each nil is at the same place in empty.
+// fillNils replaces the nil slices and maps in x with empty ones, except where the type gives null a meaning.
+//
+// x and empty are two conversions of the same Go value. x comes from goEncoder, so a nil slice, a nil map and a nil pointer all
+// look alike in it. empty comes from emptyEncoder, which leaves only the pointers nil. fillNils walks both together, and takes
+// the replacement for each nil in x from the same place in empty.
 //
 // t.part(name) is the type of an object's member, and t.part("") that of a list's elements.
 func (t *Type) fillNils(x, empty any) any {
@@ -149,12 +151,13 @@ func encodesItself(t reflect.Type) bool {
 	return t == reflect.TypeFor[big.Int]() || implements[cbor.Marshaler](t) || implements[encoding.BinaryMarshaler](t)
 }
 
+// implements reports whether t or a pointer to t implements the interface I.
 func implements[I any](t reflect.Type) bool {
 	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
 }
 
-// fitTime stores a time as Unix seconds where the type is a number, and as RFC 3339 where it is text. The type any takes the
-// first of the two that is exact.
+// fitTime stores a time as Unix seconds where the type is a number, and as RFC 3339 where it is text. The type any stores Unix
+// seconds too, unless that would lose a fraction of a second.
 func (t *Type) fitTime(v time.Time) (any, *mismatch) {
 	wholeSeconds := v.Nanosecond() == 0
 	switch {

@@ -18,14 +18,22 @@ import (
 )
 
 // Key is the key type of a table: either user-defined columns, or the hash of the value.
+//
+// A key has three forms. Users type the text form, Go programs pass the values of its columns, and tables store the encoded form:
+//
+//	text ──Parse──▶ encoded ◀──Encode── values
+//	     ◀──Text───         ───Decode─▶
+//
+// The encoded form is the concatenation of the encoded columns. Comparing encoded keys byte by byte gives the same order as
+// comparing their columns one after the other.
 type Key struct {
-	Content bool // the SHA-256 of the value
+	Content bool // the key is the SHA-256 of the value, and has no columns
 	Columns []Column
 }
 
 // Column is a part of a key.
 type Column struct {
-	Name string // empty where there is only one
+	Name string // optional
 	Type string // text, int or bytes
 }
 
@@ -333,9 +341,11 @@ func (k Key) String() string {
 	return strings.Join(parts, ",")
 }
 
-// Place returns the company for a key, in a table that was created when the cluster had the given number of companies, including
-// the directory. It uses rendezvous hashing: each company except 0, the directory, gets a pseudorandom score for the key, and the
-// highest score wins.
+// Place returns the company that stores a key until its slot first moves (see package slots). companies is the number of
+// companies, including the directory, that the cluster had when the table was created.
+//
+// It uses rendezvous hashing: each company except 0, the directory, gets a pseudorandom score for the key, and the highest score
+// wins.
 func Place(key []byte, companies int) (at message.CompanyID) {
 	if companies == 2 { // there is only one company besides the directory, so no hash is needed
 		return 1

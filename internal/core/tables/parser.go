@@ -12,8 +12,8 @@ import (
 // errSyntax is any syntax error. The caller gets a description from text.CheckJSON.
 var errSyntax = errors.New("invalid JSON")
 
-// parser reads lists and objects itself, because the tokens of a json.Decoder cost more than the rest of a put. It leaves escapes
-// and the syntax of numbers to encoding/json. The input is valid UTF-8.
+// parser is a recursive descent parser for JSON. It exists because reading the tokens with a json.Decoder would cost more than
+// the rest of a table put. It leaves string escapes and the syntax of numbers to encoding/json. The input must be valid UTF-8.
 type parser struct {
 	input []byte
 	at    int // the offset of the next byte to read
@@ -29,7 +29,7 @@ func (p *parser) atEnd() bool {
 	return true
 }
 
-// take skips white space and then s, if that follows.
+// take skips white space. If s is next, it skips s too, and returns true.
 func (p *parser) take(s string) bool {
 	if p.atEnd() || len(p.input)-p.at < len(s) || string(p.input[p.at:p.at+len(s)]) != s {
 		return false

@@ -71,7 +71,8 @@ func CheckType(text []byte) error {
 
 	t.walk(func(t *Type) {
 		for name, f := range t.fields {
-			// Type.JSON writes such a name as it is, so parsing that JSON again would take its ? to mean "optional".
+			// parseType removes only one ?, so the name "a??" becomes "a?". Type.JSON writes that name as it is for a scalar
+			// field, and parsing that JSON again would remove the second ? too.
 			if strings.HasSuffix(name, "?") && !f.isComposite() {
 				err = invalid("the field name %s cannot end in ?, which marks a field as optional; rename the field",
 					message.Quote(name))
@@ -234,7 +235,7 @@ func (t *Type) walk(f func(*Type)) {
 // optional.
 func (t *Type) Extends(old *Type) error { return t.extends(old, "") }
 
-// extends is Extends for the part of a type whose path is at.
+// extends is Extends for one part of a type. at is the path to that part, such as ".owner.name", for error messages.
 func (t *Type) extends(old *Type, at string) error {
 	sameKind := t.kind == old.kind && t.table == old.table
 	becameRequired := old.optional && !t.optional

@@ -12,8 +12,10 @@ import (
 	"dmalloc/message"
 )
 
-// Values are deterministic CBOR (RFC 8949, section 4.2.1), so equal values have equal bytes. A value of type bytes is stored as it
-// is, so its digest is that of the file it came from.
+// Values are stored as deterministic CBOR (RFC 8949, section 4.2.1), so equal values have equal bytes. A value of type bytes is
+// stored as it is, so its digest is that of the file it came from.
+//
+// On its way in or out, a value is generic: it consists of []any, map[string]any and scalars, which Type.fit checks.
 var (
 	encoder = must(cbor.CoreDetEncOptions().EncMode())
 	decoder = must(cbor.DecOptions{
@@ -177,8 +179,8 @@ func (t *Type) show(v any) any {
 
 var anything = &Type{kind: "any"}
 
-// part returns the type of a list's or map's elements, whatever name is, or else of the named field. Everything inside the type
-// any has the type any.
+// part returns the type of something inside a value of type t. For a list or a map, that is the element type, and name is
+// ignored. For an object, it is the type of the named field. Otherwise, as for everything inside the type any, it is any.
 func (t *Type) part(name string) *Type {
 	switch {
 	case t.elem != nil:

@@ -9,11 +9,11 @@ import (
 
 const (
 	fullShare = 0.75 // the fraction of its capacity at which a company needs relief
-	minGap    = 0.10 // by how much the target of a relief must be emptier
-	// A table is large in a company if it has largeTable bytes there, or one largeDivisor-th of the capacity.
+	minGap    = 0.10 // the target of a relief must be emptier than its source by at least this fraction
+	// A table is large in a company if it has at least largeTable bytes there, or at least capacity/largeDivisor.
 	largeTable   = 1 << 20
 	largeDivisor = 16
-	// A move that frees less than one negligibleDivisor-th of the source's capacity is not worthwhile.
+	// A move that frees less than capacity/negligibleDivisor in its source is not worthwhile.
 	negligibleDivisor = 1000
 )
 
@@ -59,7 +59,8 @@ func byFill(loads []Load) []Load {
 type Part struct {
 	Table *message.Table
 	Bytes []uint64 // by slot; its length is Table.SlotCount()
-	// Waiting has, by slot, what the changes that wait for space would store. It is nil if none of them changes this table.
+	// Waiting has, for each slot, the bytes that would be stored by the changes that are waiting for space. It is nil if none of
+	// them changes this table.
 	Waiting []uint64
 }
 
@@ -77,8 +78,9 @@ type Move struct {
 	Slots []int // ascending
 }
 
-// Next plans the next move out of the company from, which stores parts. others are the companies that can take keys now. It tries
-// the rules in the order of the package comment. The type Policy and the rules unblock and divert are in policy.go.
+// Next plans the next move out of one company. from is the load of that company, and parts is what it stores of each table.
+// others are the companies that can take keys now. Next tries the rules in the order of the package comment, and returns false
+// if none applies. The type Policy and the rules unblock and divert are in policy.go.
 func (p Policy) Next(from Load, others []Load, parts []Part) (Move, bool) {
 	// Prefer the emptiest target and the largest table. Skip the tables that are already moving.
 	others = byFill(others)
@@ -105,8 +107,8 @@ func Relievable(from Load, others []Load) bool {
 	return from.Full() && slices.ContainsFunc(others, func(to Load) bool { return to.canRelieve(from) })
 }
 
-// Uneven reports whether the share rule could move slots of a table out of a company. It lets the caller avoid measuring the
-// table, so it does not know the table's size, only that it is at most from.Stored.
+// Uneven reports whether the share rule could move slots of a table out of a company. The caller asks before it measures the
+// table, and skips the measurement if the answer is no. Uneven therefore knows only that the table's size is at most from.Stored.
 func (p Policy) Uneven(t *message.Table, from Load) bool {
 	if !p.worthSharing(t, from, from.Stored) {
 		return false

@@ -122,8 +122,8 @@ func (c *candidate) skipComments() {
 		return
 	}
 
-	// Move back over the lines directly above that have as many cells as the table. They belong to it unless a space follows their
-	// #.
+	// Move back over the lines directly above that have as many cells as the table. Such a line belongs to the table, unless a
+	// space follows its # as in "# note".
 	for c.at > 0 && c.rows[c.at-1].width == width && !SpacedHash.MatchString(c.rows[c.at-1].text) {
 		c.at--
 	}
@@ -184,10 +184,15 @@ func (r sampledRow) isTitle(o Options) bool {
 	return r.cells[0] != "" || r.width > 2
 }
 
-// skipToWiderHeader skips titles of several cells, such as "Report,2024" above a table of five columns. It moves to each row
-// before limit that has more cells than those above it, if that row may begin the table. That takes two of three signs: a blank
-// line precedes the row, it is within nearRows of the current first row, and it looks like a header. The first two suffice only
-// if the row is also wider than the current first row with its blank cells.
+// skipToWiderHeader skips titles of several cells, such as "Report,2024" above a table of five columns. It examines each row
+// before the index limit that has more cells than those above it. Such a row becomes the first row if it shows two of these
+// signs:
+//
+//  1. A blank line precedes it.
+//  2. It is within nearRows of the current first row.
+//  3. It looks like a header.
+//
+// Signs 1 and 2 suffice only if the row is also wider than the current first row, counting the blank cells at that row's end.
 func (c *candidate) skipToWiderHeader(limit int) {
 	const nearRows = 3
 	widest := len(c.first().cells)
@@ -315,7 +320,9 @@ func plausible(all []candidate) []candidate {
 	return rest
 }
 
-// splitsByChance reports whether the file more likely has a single column, some of whose lines contain the delimiter.
+// splitsByChance reports whether the file more likely has a single column, some of whose lines contain the delimiter. The lines
+// that were skipped as titles are then rows. That is assumed if only the last line is left as the table, or if the delimiter is
+// an uncommon one and the rows do not fit it.
 func (c candidate) splitsByChance() bool {
 	if !c.titled {
 		return false
@@ -326,10 +333,10 @@ func (c candidate) splitsByChance() bool {
 }
 
 // excludes reports whether candidate a rules out candidate b. If they begin at different lines, the earlier one is preferred,
-// because it skips less of the file. The later one wins only if all of these hold:
+// because it skips less of the file. The later one wins only if it meets both of these conditions:
 //
-//   - It fits (Loose or Exact), and the earlier one does not.
-//   - Its first row looks like a header. Or else the earlier one is Unrelated, and the later one is not titled.
+//  1. It fits (Loose or Exact), and the earlier one does not.
+//  2. Either its first row looks like a header, or it is not titled and the earlier one is Unrelated.
 func excludes(a, b candidate) bool {
 	aFits := a.fit >= Loose
 	bFits := b.fit >= Loose

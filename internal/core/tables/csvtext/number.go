@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// groupMarks separate thousands, besides the point and the comma.
+// groupMarks are the thousands separators other than the point and the comma: four kinds of space, and two apostrophes.
 const groupMarks = " \u00a0\u202f\u2009'’"
 
 var exponent = regexp.MustCompile(`^[eE][-+]?[0-9]+$`)
@@ -23,13 +23,13 @@ func IsDigits(s string) bool {
 	return s != ""
 }
 
-// IsPlainInteger reports whether s is an integer as a program prints it.
+// IsPlainInteger reports whether s is an integer as a program prints it: without a plus sign, separators or leading zeros.
 func IsPlainInteger(s string) bool {
 	digits := strings.TrimPrefix(s, "-")
 	return s == "0" || (IsDigits(digits) && digits[0] != '0')
 }
 
-// UsualNotation rewrites full-width digits, and the negative numbers of accountants: (35) and 35-.
+// UsualNotation converts full-width digits to ASCII, and rewrites the negative numbers of accounting, (35) and 35-, as -35.
 func UsualNotation(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if r >= '＋' && r <= '９' { // the full-width forms of + , - . / and the digits, in the same order as in ASCII
@@ -87,7 +87,8 @@ func ReadNumber(s, mark string) string {
 func IsNumeric(s string) bool { return ReadNumber(s, ".") != "" || ReadNumber(s, ",") != "" }
 
 // ShortFloat returns the shortest form of a number that is a 64-bit float printed with more digits than it needs, as %.17g and
-// numpy.savetxt do. It returns any other number unchanged, so a type still refuses one that it would round.
+// numpy.savetxt do. For example, 0.10000000000000001 becomes 0.1. Any other number is returned unchanged, so that a table still
+// refuses a number that it could store only by rounding.
 func ShortFloat(number string) string {
 	// A float keeps any 15 digits, so only a longer number can have needless ones: at least 16, and a point or an exponent.
 	if len(number) < 17 || !strings.ContainsAny(number, ".eE") {
@@ -99,7 +100,7 @@ func ShortFloat(number string) string {
 		s, _, _ = strings.Cut(strings.ToLower(s), "e")
 		return strings.Trim(strings.Replace(s, ".", "", 1), "-0")
 	}
-	const maxDigits = 767 // of the exact value of a float
+	const maxDigits = 767 // the most significant digits that the exact decimal value of a float can have
 
 	written := digits(number)
 	f, err := strconv.ParseFloat(number, 64)

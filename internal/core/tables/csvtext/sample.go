@@ -24,7 +24,8 @@ const (
 	sampleLines = 1 << 16
 	// MaxTitleRows is how many rows may precede a header.
 	MaxTitleRows = 100
-	// maxTitleCells is how many cells above the header are skipped without a question. Four could be a table of two by two.
+	// maxTitleCells is how many filled cells above the header are skipped without asking the user. Four cells could already be
+	// another table, with two rows and two columns.
 	maxTitleCells = 3
 )
 
@@ -99,7 +100,7 @@ func (r sampledRow) isComment() bool {
 	return r.hash && (r.width <= 1 || SpacedHash.MatchString(r.text))
 }
 
-// LacksRows reports whether some dialect needs more of the file to see n rows.
+// LacksRows reports whether a longer sample is needed, because some dialect finds fewer than n rows other than comments in it.
 func (in Start) LacksRows(o Options, n int) bool {
 	if in.Whole {
 		return false
@@ -303,7 +304,8 @@ func (s sample) header(at int, o Options) Header {
 // exportedKey matches the beginning of an export's header: key or key1, with any underscores that avoid a clash with a field.
 var exportedKey = regexp.MustCompile(`^_*key1?(,|$)`)
 
-// isExport reports whether a row begins the file as the header of an export does, if the table's key has no names.
+// isExport reports whether a row looks like the header of one of dmalloc's exports: it is line 1, has commas as delimiters, and
+// begins with the default name of a key column. The export of a table whose key columns have names is not recognized.
 func (s sample) isExport(at int) bool {
 	return s.Delimiter == ',' && s.rows[at].line == 1 && exportedKey.MatchString(s.rows[at].text)
 }

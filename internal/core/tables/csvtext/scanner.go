@@ -27,7 +27,7 @@ type Dialect struct {
 type Scanner struct {
 	Dialect
 	In    *bufio.Reader
-	Limit int // of a row, in bytes
+	Limit int // the largest size of a row, in bytes
 
 	Line int    // the number of the last line that was read
 	crlf bool   // that line ended with CR and LF
@@ -47,13 +47,13 @@ type Span struct {
 	Line    int // the line on which the cell begins
 	Quoted  bool
 	Bare    bool // it contains a quote but is not quoted
-	Trimmed bool // it has lost the spaces around it
+	Trimmed bool // the spaces around it were removed
 	Escaped bool // it had backslash escapes
 	Null    bool // it was \N, and is now empty
-	CRLF    bool // it has lost the CR of a line end
+	CRLF    bool // it spans lines, and a CRLF inside it became LF
 }
 
-// quoteError is a cell that its dialect cannot explain.
+// quoteError is the error for a cell whose quotes or escapes are invalid in the dialect.
 type quoteError struct {
 	line, column int
 	problem      string

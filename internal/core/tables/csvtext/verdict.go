@@ -12,7 +12,7 @@ import (
 type verdict int
 
 const (
-	undecided verdict = iota // as in a file of words only
+	undecided verdict = iota // nothing tells a header from data, as in a file that has only words
 	likeHeader
 	likeData
 )
@@ -87,7 +87,8 @@ func (s sample) judge(at int) verdict {
 			return likeData
 		}
 
-		own, isCode := shape(cell) // numbers are set aside below, so a code is any other cell that is typical of data: a1, a date
+		// Numbers are judged together, after the loop. Any other cell that is typical of data, such as a1 or a date, is a code.
+		own, isCode := shape(cell)
 		if own == numberShape {
 			numbers = append(numbers, i)
 			continue
@@ -123,8 +124,9 @@ func judgeCell(own string, isCode bool, column []string) verdict {
 	for _, below := range column {
 		other, isValue := shape(below)
 		sameShape = sameShape || other == own
-		// Count the cells below that are clearly values. If the cell itself is a code, only those that begin with a digit count:
-		// x1 may name a column of numbers, but a1 above b1 and c1 may be just another row.
+		// Count the cells below that are clearly values. If the cell itself is a code, only those that begin with a digit count,
+		// and their shapes begin with 0. The reason is that x1 may name a column of numbers, but a1 above b1 and c1 may be just
+		// another row.
 		if isValue && (!isCode || other[0] == '0') {
 			values++
 		} else {

@@ -20,7 +20,8 @@ import (
 //	the file's header     name,City,Age
 //	layout.at             0     2     1      -1
 //
-// Age and City match by name. The one cell that remains, name, becomes the key. The file has no deadlines, which are optional.
+// Age and City match by name. The one cell that remains, name, becomes the key. The column expires holds deadlines, the times at
+// which the rows expire. It is optional, and this file lacks it.
 
 // The names of the columns, and of the members in JSON Lines, that are not fields.
 const (
@@ -238,7 +239,8 @@ func matchHeader(header []string, line int, s Schema, o Options) (*layout, error
 	return l, nil
 }
 
-// matchOptions renames the columns that the options Key and Expires name, and finds their cells. It reports which they are.
+// matchOptions applies the options Key and Expires, which say what the file calls the key's columns and the deadline. It gives
+// those columns the file's names, and finds their cells. named[i] reports whether column i was treated so.
 func (l *layout) matchOptions(header []string, o Options) (named []bool) {
 	named = make([]bool, len(l.columns))
 	// rename gives column i the name from an option, and finds its cell. absent means that the file has no cell for the column.
@@ -312,8 +314,8 @@ func (l *layout) unknown(header []string) (cells []int) {
 	return cells
 }
 
-// mayBeKey reports whether the cell at, whose name matches no column, can serve as the key. It must be the first cell, and the table's
-// key must be a single unnamed column that neither the option key nor another cell has taken.
+// mayBeKey reports whether the cell with the index at, whose name matches no column, can serve as the key. It must be the first
+// cell, and the table's key must be a single unnamed column that has no cell yet. key is the option Key, which must not be set.
 func (l *layout) mayBeKey(at int, s Schema, key []string) bool {
 	keyIsOpen := key == nil && l.at[0] < 0
 	keyIsUnnamed := len(s.Key.Columns) == 1 && s.Key.Columns[0].Name == ""

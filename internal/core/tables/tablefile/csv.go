@@ -263,9 +263,12 @@ func (r *csvReader) row() (row Row, err error) {
 			return row, invalid("%s: the row ends before this column; add the missing cells", r.where(at))
 		}
 
-		// Convert the cell. The order of the cases matters. null is never set for a column of the key. A missing value (null)
-		// is an error in a required column, unless its type can hold JSON's null. It becomes that null in a whole value or a
-		// required field, and an optional column is left out.
+		// Convert the cell. The order of the cases matters. null means that the cell marks a missing value, and is never set
+		// for a column of the key. What becomes of a missing value depends on the column:
+		//
+		//   - In a required column whose type cannot hold JSON's null, it is an error.
+		//   - In any other whole value or required field, it becomes JSON's null.
+		//   - An optional field or deadline is left out.
 		var v any // what the cell has become
 		null := r.meansNull(c, at)
 		switch {
@@ -414,7 +417,8 @@ func (r *csvReader) count(c column, at int, v any, null bool) {
 	}
 }
 
-// blame finds the cell that made a value invalid.
+// blame adds a position to err, the error with which Import has refused the current row's value. It imports each cell by itself
+// to find the one at fault. If all of them pass, the error names only the line.
 func (r *csvReader) blame(err error) error {
 	for i, c := range r.columns {
 		at := r.at[i]
@@ -500,7 +504,8 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 	return shortenFloats(v, func() {}), nil // drops needless digits; the callback would report each change
 }
 
-// number converts cell at, whose text is s, to JSON's notation. fractional is false if the table requires an integer.
+// number converts s, the text of the cell with the index at, to JSON's notation. fractional is false if the table requires an
+// integer.
 func (r *csvReader) number(s string, fractional bool, at int) (json.Number, error) {
 	usual := csvtext.UsualNotation(strings.TrimSpace(s))
 	n := r.numbers[at].read(usual, fractional, func() string { return r.where(at) })
@@ -514,6 +519,7 @@ func (r *csvReader) number(s string, fractional bool, at int) (json.Number, erro
 	return "", invalid("%s is not a number; write it without units or symbols", message.Quote(s))
 }
 
+// integer is like number, but requires a 64-bit integer. It accepts a fraction of zeros, as in 100.00.
 func (r *csvReader) integer(s string, at int) (int64, error) {
 	number, err := r.number(s, false, at)
 	if err != nil {

@@ -41,7 +41,7 @@ type evidence struct {
 	// With these, settleTypes decides whether a column of numbers stays text.
 	numbers         *numbers         // reads the column's numbers, and tracks their decimal mark
 	notation        csvtext.Notation // finds the cells that would lose information as numbers
-	unlikeExport    bool             // the quotes differ from an export of text, which quotes exactly the numbers like 3.10
+	unlikeExport    bool             // the quotes differ from an export's, which quotes numeric text if it is like 3.10
 	quotedZeroEnded bool             // some cell is like "3.10", with the quotes
 	bareValue       bool             // some number, date or boolean has no quotes
 	firstComma      string           // describes a cell that stays text, but would be a number with a decimal comma
@@ -149,8 +149,8 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 	}
 }
 
-// noteQuotes records whether the file uses quotes to tell text from other values. A missing value shows nothing, because programs
-// that quote every cell leave NULL bare.
+// noteQuotes records whether the file uses quotes to tell text from other values. Only an unquoted number, date or boolean counts
+// as a sign of that. An unquoted word does not, because even programs that quote every cell write NULL without quotes.
 func (e *evidence) noteQuotes(cell string, quoted bool) {
 	switch {
 	case quoted:
@@ -184,7 +184,7 @@ func (e *evidence) addWord(word string, describe func() string) {
 	}
 }
 
-// kind returns the type that fits all cells of the column. Infer sets e.doubt after the pass, to keep a numeric column as text.
+// kind returns the type that fits all cells of the column. If settleTypes has set e.doubt, the type is text.
 func (e *evidence) kind() string {
 	switch {
 	case e.cells == 0 || e.doubt != "": // text, which can hold anything

@@ -40,7 +40,8 @@ type Row struct {
 	Line, Column int // where Read found the key; Column is 0 in JSON Lines
 }
 
-// Source returns a reader from the beginning of a file. doing names the pass, for reports of progress.
+// Source returns a reader from the beginning of a file. It is called once for each pass. doing describes the pass for progress
+// reports, as in "checking the file".
 type Source func(doing string) io.Reader
 
 // File is a CSV or JSON Lines file that is being imported. Each of its methods reads it from the beginning.
@@ -121,9 +122,9 @@ func NewWriter(w io.Writer, format string, s Schema, deadlines bool) (*Writer, e
 	return x, err
 }
 
-// lastFieldLooksLikeDeadline reports whether an import that infers the table (Infer) would mistake the last field for the
-// deadlines, because it is called expires. The Writer prevents that by keeping the real column of deadlines after it, although
-// that is empty. columns still ends with that column.
+// lastFieldLooksLikeDeadline reports whether the value's last field is called expires, so that Infer would mistake it for the
+// deadlines if it were the file's last column. The Writer then keeps the real column of deadlines after it, although that column
+// is empty. The last of columns must be the deadline, so the last field is the one before it.
 func lastFieldLooksLikeDeadline(columns []column) bool {
 	last := columns[len(columns)-2]
 	if last.role != field || !exportedDeadline.MatchString(last.name) {

@@ -53,8 +53,8 @@ func (f *File) inferJSONLines() (Definition, error) {
 		return d, nil
 	}
 
-	// Read all lines to find the type of each member of the key, and which of two layouts the lines have (see jsonl.go). A line of
-	// an export has only the members key, value and expires. A flat line has others, and is as a whole the row's value.
+	// Read all lines to find the type of each member of the key, and which of two forms the lines have (see jsonl.go). A wrapped
+	// line, as in an export, has only the members key, value and expires. A flat line has others, and is itself the row's value.
 	names := o.Key
 	if names == nil {
 		names = []string{keyName}
@@ -120,7 +120,7 @@ type inference struct {
 
 // inferCSV is Infer for CSV.
 func (f *File) inferCSV() (d Definition, err error) {
-	// Find the header. No table exists yet whose columns it could name, hence the false.
+	// Find the header. The argument false says that it does not name the columns of an existing table.
 	x := inference{deadline: -1}
 	x.Header, err = f.locate(f.start.guessHeader, false)
 	if err != nil {

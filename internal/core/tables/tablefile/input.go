@@ -24,7 +24,7 @@ const (
 	maxSample  = 2 << 20
 )
 
-// input is a file as UTF-8.
+// input is one pass over a file. Its Reader returns the text as UTF-8, whatever the encoding of the file.
 type input struct {
 	*bufio.Reader
 	source   Source
@@ -36,7 +36,7 @@ type input struct {
 	encoding string // the legacy encoding that is being decoded, or ""
 }
 
-// signatures begin files that users mistake for CSV.
+// signatures lists the magic numbers of binary formats that users mistake for CSV.
 var signatures = []struct{ prefix, problem string }{
 	{"PK\x03\x04", "the file is a spreadsheet workbook or a ZIP archive; save the sheet as CSV"},
 	{"\xd0\xcf\x11\xe0", "the file is an Excel workbook; save the sheet as CSV"},
@@ -56,11 +56,13 @@ func CheckSignature(head []byte) error {
 
 var (
 	jsonArray = regexp.MustCompile(`^\[\s*[{\]]`)
-	// commentedJSON is invalid, but should get an error about JSON and not about a header.
+	// commentedJSON matches JSON after comments or a Markdown code fence. Such a file is invalid, but its error should be about
+	// JSON, and not about a CSV header.
 	commentedJSON = regexp.MustCompile("^((#|//|```).*\n\\s*)+{")
 )
 
-// lookUpEncoding returns nil for the default: Unicode, in the form that the file shows.
+// lookUpEncoding returns the encoding that the option Encoding names. It returns nil for UTF-8 and for an empty name. Package
+// text then detects whether the file is UTF-8 or UTF-16.
 func lookUpEncoding(name string) (encoding.Encoding, error) {
 	if name == "" {
 		return nil, nil
@@ -95,7 +97,7 @@ func open(source Source, doing string, o Options) (*input, error) {
 
 	// Decode the text to UTF-8. A byte-order mark takes precedence over the option Encoding.
 	in := &input{source: source, format: CSV}
-	r = text.NewReader(raw) // the default: Unicode, in the form that the file shows
+	r = text.NewReader(raw) // the default, which detects UTF-8 or UTF-16
 	if legacy != nil && !hasByteOrderMark(string(head)) {
 		r = legacy.NewDecoder().Reader(raw)
 		in.encoding = o.Encoding

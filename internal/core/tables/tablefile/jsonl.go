@@ -101,7 +101,8 @@ func (f *File) eachLine(doing string, c *counts, each func(line []byte, number i
 
 var positionSuffix = regexp.MustCompile(` \(line \d+, column (\d+)\)`)
 
-// splitPosition separates a JSON error from its position, which counts from the beginning of a line or a cell.
+// splitPosition removes the "(line L, column C)" from the text of a JSON error, and returns the column, or 0. That position
+// counts from the beginning of the line or cell that was parsed, so it would mislead as a position in the file.
 func splitPosition(err error) (problem string, column int) {
 	problem = err.Error()
 	all := positionSuffix.FindAllStringSubmatchIndex(problem, -1)
@@ -348,7 +349,8 @@ func (r *jsonReader) row(object map[string]any) (row Row, err error) {
 	return row, row.complete(r.schema) // checks the sizes, and derives or verifies a content key
 }
 
-// blame finds the member that made a value invalid.
+// blame adds a position to err, the error with which Import has refused the current row's value. In a flat object, it imports
+// each field by itself to find the one at fault. If all of them pass, the error names only the line.
 func (r *jsonReader) blame(err error) error {
 	if r.wrapped {
 		return r.errorAt(valueName, err)
@@ -375,7 +377,7 @@ func (r *jsonReader) flatHint() string {
 
 func (r *jsonReader) unknownMemberError(name string) error {
 	advice := `a row has "key", "value" and optionally "expires"`
-	if isTimeToLive(name) { // a file does not say when the time began to run
+	if isTimeToLive(name) { // a TTL cannot be imported, because the file does not say when it started
 		advice = `a file holds deadlines, not times to live, so remove it or replace it with "expires", ` +
 			`such as "expires":"2030-01-31T12:00:00Z"`
 	}

@@ -70,7 +70,8 @@ type numbers struct {
 // provesMark reports whether the column has a number that is valid with only one mark.
 func (n numbers) provesMark() bool { return n.point || n.comma }
 
-// provenMarks is the decimal marks that an earlier pass has proved. Unlike Options.Decimal, they do not say that 1.10 is a number.
+// provenMarks holds the decimal marks that an earlier pass has proved. They are kept apart from Options.Decimal, because that
+// option also tells Infer that a cell such as 1.10 is a number, and not a version.
 type provenMarks struct {
 	byColumn map[int]string // by the index of the cell: Point, Comma or ""
 	note     string         // for the Report, if some column took its mark from the others
@@ -89,7 +90,7 @@ func newNumbers(o Options, h csvtext.Header) fileNumbers {
 	return all
 }
 
-// shows reports whether some column is known to have a decimal mark.
+// shows reports whether some column is known to have the given decimal mark.
 func (all fileNumbers) shows(mark string) bool {
 	return slices.ContainsFunc(all, func(n numbers) bool {
 		proven := (n.point && mark == Point) || (n.comma && mark == Comma)

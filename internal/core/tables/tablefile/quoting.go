@@ -22,8 +22,9 @@ import (
 // beginning of a cell, and \\ elsewhere.
 var dumpEscape = regexp.MustCompile(`(^|[\t|])\\N|[^\t|"]\\\\`)
 
-// checkEscapes returns a Question about a file that has backslashes, if they are all valid escapes of PostgreSQL's and MySQL's text
-// format. If the header names the columns of an existing table (named), and no escape is typical of a dump, it only adds a note.
+// checkEscapes returns a Question if the file has backslashes, and all of them are valid escapes in the text format of PostgreSQL
+// and MySQL. There is one exception. named says that the header names the columns of an existing table. If it is set, and no
+// escape is typical of a dump, the backslashes stay ordinary characters, and the Report gets a note.
 func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 	h.Quoting = csvtext.Escapes
 	r, err := f.records(h, "checking the backslashes")
@@ -96,8 +97,8 @@ func (f *File) chooseQuoting(h csvtext.Header, named bool) (string, error) {
 		return "", err
 	}
 
-	// Prefer the quoting that fits better. If that does not decide, go by the signs of how the file's writer treats quotes. The
-	// signs all come from with, the reading with quotes. The first case that applies wins.
+	// with and without are the two readings. Prefer the one that fits better. If that does not decide, use the signs of how the
+	// program that wrote the file treats quotes. Only the reading with quotes shows those. The first case that applies wins.
 	bothFit := with.fit == without.fit && !with.multiline && !with.bare
 	writerQuotes := with.escaped || with.byColumn || with.byComma
 	switch {

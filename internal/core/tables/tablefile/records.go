@@ -136,11 +136,13 @@ func (r *records) isComment(line []byte) (bool, error) {
 
 var (
 	firstWord = regexp.MustCompile(`^\s*\S{1,20}`)
-	// singleQuotedCell matches a cell in single quotes that was split at a delimiter, if each part is on a line of its own.
+	// singleQuotedCell is applied to a row's cells, joined by newlines. It matches if one cell begins with a single quote and a
+	// later one ends with it, which suggests that a delimiter has split a cell such as 'a, b'.
 	singleQuotedCell = regexp.MustCompile(`(?ms)^ *'.*\n.*'$`)
 )
 
-// check refuses a row that the header does not explain.
+// check refuses a row that has a single cell although the header has several, invalid text, or a value in a column without a
+// name.
 func (r *records) check() error {
 	names := r.header.Names
 	if len(r.Cells) == 1 && len(csvtext.TrimBlankEnd(names)) > 1 {
