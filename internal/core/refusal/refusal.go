@@ -43,13 +43,13 @@ func clip(s string) string {
 	return strings.ToValidUTF8(s[:message.MaxText-3], "") + "..."
 }
 
-// rule maps one stored format to its display wording.
+// rule maps one stored format to its display wording. catalog (catalog.go) lists the rules for each error code.
 type rule struct {
 	stored, shown format
 	literals      []string // the string literals in the source that make up stored; tests compare them with the source (REFUSAL1)
 }
 
-// arg is a part of a rule that leaves a verb in place.
+// arg is a placeholder among the parts that are passed to reword. It leaves its verb in place, to match an argument.
 const arg = ""
 
 // reword makes a rule. The verbs of shown take the arguments in the order in which they appear in the stored text, unless they
@@ -80,8 +80,9 @@ type format struct {
 	verbs []verb
 }
 
+// verb is a formatting verb, such as %s.
 type verb struct {
-	index  int  // of the argument
+	index  int  // the index of the argument that it prints
 	number bool // the verb is %d
 }
 
@@ -156,8 +157,8 @@ func (f format) match(s string) (args []string, ok bool) {
 		if !balanced || (f.verbs[i].number && !isNumber(a)) {
 			return nil, false
 		}
-		// If the separator before a occurs again, the text could also be split there (REFUSAL2). The search begins at the separator's
-		// second byte, so that it also finds an occurrence that overlaps the first. f.text[i] is that separator.
+		// f.text[i] is the separator before the argument a. If it occurs again in a, the text could also be split there
+		// (REFUSAL2). The search begins at the separator's second byte, so that it also finds an overlapping occurrence.
 		if i > 0 {
 			if again, _ := scan(f.text[i][1:]+a, f.text[i]); again >= 0 {
 				return nil, false

@@ -19,6 +19,9 @@ import (
 //	read    Get ─────writeBack──▶ Put, or done at once, or Get again if the replies lack the newest value (see Call.Values)
 //	copy    like a read, but Get goes to the register's old replicas and Put to its new ones
 //
+// A copy moves a register's value during a membership change. The driver is the code that runs an Operation: it sends the
+// requests, passes the replies to Step, and keeps the timers.
+//
 // The methods whose names begin with "wrong" are test hooks for planted bugs (variant.go), and have no effect in production.
 
 // Call holds the parameters of an operation. WriteAll, Values and Inline are optional.
@@ -63,7 +66,7 @@ type Operation struct {
 	writer  message.ClientID // a write's Tag.Writer
 	op      uint64           // a write's Tag.Op
 
-	kind       Kind        // of the current phase; zero before Start
+	kind       Kind        // the request of the current phase: GetTag, Get or Put; zero before Start
 	replies    []Reply     // accepted in the current phase, one per replica (REGISTER5)
 	replyBuf   [3]Reply    // initial storage for replies; few registers have more than three replicas
 	needValues bool        // writeBack has repeated the Get, and every replica must now send the value, whatever its size
@@ -228,7 +231,7 @@ func (o *Operation) beginFirst() []Request {
 	return o.begin(Get)
 }
 
-// begin starts a phase with a new ID.
+// begin starts a phase without any replies. The phase gets a new ID, so that late replies to earlier phases do not count.
 func (o *Operation) begin(k Kind) []Request { return o.beginWith(k, o.replies[:0]) }
 
 // beginWith starts a phase in which the replies in got already count.

@@ -38,7 +38,8 @@ type Event struct {
 	Pasted bool   // it came from a bracketed paste, so its newlines are text
 }
 
-// The escape codes of bracketed paste mode.
+// The escape codes of bracketed paste mode. In that mode, the terminal sends pasteBegins before pasted text and pasteEnds after
+// it, so that a pasted newline or tab is not taken for a key press.
 const (
 	AskForMarks = "\x1b[?2004h" // turns the mode on
 	NoMarks     = "\x1b[?2004l" // turns it off
@@ -52,12 +53,13 @@ const (
 	escape    = 0x1b
 	erase     = 0x7f // DEL, which the Backspace key sends
 
-	// MaxPaste is how much of a paste is kept. A longer paste is cut just above this length, so that it is refused as a line.
+	// MaxPaste is the longest paste that is kept whole. A longer one is cut to MaxPaste+1 bytes, so that the line is refused as
+	// too long, and does not run in a truncated form.
 	MaxPaste = 16 << 20
 
-	keyTimeout   = 500 * time.Millisecond // between the bytes of one key, on a bad connection
-	burstTimeout = 20 * time.Millisecond  // between the parts of a program's output
-	maxSequence  = 32                     // bytes in a key's escape sequence
+	keyTimeout   = 500 * time.Millisecond // the longest gap between the bytes of one key, even on a slow connection
+	burstTimeout = 20 * time.Millisecond  // the longest gap within input that is pasted or sent by a program
+	maxSequence  = 32                     // the most bytes in a key's escape sequence
 )
 
 // Keys decodes terminal input. Call Feed, then Next until it returns false, and Flush if no input arrives within Timeout.

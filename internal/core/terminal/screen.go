@@ -21,7 +21,7 @@ type Line struct {
 // (arrange), prints the rows around the cursor, and moves back to the cursor. Screen remembers only the cursor's row, from which
 // the next rendering finds the top of this one.
 type Screen struct {
-	Width, Height int // 0: unknown
+	Width, Height int // of the terminal, in columns and rows; 0 if unknown
 	row           int // the cursor's row, relative to the first rendered row
 }
 
@@ -83,7 +83,7 @@ func (s *Screen) Erase() []byte {
 	return []byte("\r" + up + "\x1b[J") // ESC [ J erases to the end of the screen
 }
 
-// Resize records a new screen size. Terminals rewrap their rows, which moves the cursor.
+// Resize records a new screen size. The terminal has rewrapped the rendering of l, so Resize also computes the cursor's new row.
 func (s *Screen) Resize(width, height int, l Line) {
 	s.Width = width
 	s.Height = height

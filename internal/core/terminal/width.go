@@ -8,6 +8,9 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
+// In this file, a character is what the user sees as one symbol. It may consist of several runes, such as a letter and its
+// accent, or the parts of an emoji. Positions in a text are indexes of runes.
+
 const (
 	joiner   = 0x200d // the zero-width joiner, which combines two emoji
 	tabStops = 8
@@ -80,7 +83,7 @@ func measure(text []rune, i, col, width int) (end, columns int) {
 	return end, 0
 }
 
-// show appends a character of the given width to b.
+// show appends a character to b as it is displayed. A tab becomes columns spaces, and an unprintable character is escaped.
 func show(b []byte, character []rune, columns int) []byte {
 	switch r := character[0]; {
 	case r == '\t':

@@ -21,7 +21,8 @@ const (
 	wide                         // UTF-32, which no common program writes by default
 )
 
-// marks lists the BOMs. Each comes before any that is a prefix of it.
+// marks lists the byte-order marks (BOMs). The first match wins, so the mark of little-endian UTF-32 must come before that of
+// UTF-16, which is a prefix of it.
 var marks = []struct {
 	bytes []byte
 	means encoding

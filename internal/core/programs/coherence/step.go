@@ -21,13 +21,19 @@ import (
 //	MapUnlink  a program has unlinked the memory
 //	MapLend    the home borrows units
 //	MapReturn  the home gives units back
+//	MapSave    the home saves pages; Step only checks the epoch, and the company stores the bytes and calls Saved
 //
-// m.Attended() means that a member is present. A member's Session identifies its mapd, and its Since, Joined and Left are the
-// epochs of its first join, its latest join, and its becoming absent. An absent member is dead once its pages can never return;
-// m.Dead is the dead member that left last. m.Awaited lists the nodes whose lease has expired, and whose programs may still run.
-// Loans are ordered: NotLent < LentToRead < LentToWrite.
+// The code uses these parts of a message.Mapping m:
+//
+//   - m.Attended() reports whether any member is present.
+//   - A member's Session identifies its mapd. Since is the epoch of its first join, Joined that of its latest join, and Left the
+//     epoch in which it became absent, or 0.
+//   - An absent member is dead once its pages can never return. m.Dead is the dead member that left last.
+//   - m.Awaited lists the nodes whose lease has expired, and whose programs may still run.
+//   - Each of m.Units has a Loan. Loans are ordered: NotLent < LentToRead < LentToWrite.
 
-// Open returns the mapping of an allocation that no node has joined yet.
+// Open returns the mapping of an allocation that no node has joined yet. token distinguishes it from any other mapping
+// of the same allocation.
 func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapping {
 	m := &message.Mapping{Address: a, Size: size, Token: token, Home: home}
 	_, units := m.UnitsOf(a, size)
@@ -182,7 +188,8 @@ func normalize(m *message.Mapping) {
 		m.HomeSince = m.Epoch
 	}
 
-	// Find the epoch of the oldest loan for writing. A member that left in or before it has no changes that the log lacks.
+	// Find the epoch of the oldest loan for writing. A member that left in or before that epoch cannot have written to a unit
+	// that is still lent, so it has no changes that the log lacks.
 	oldest, attended := m.Epoch, m.Attended()
 	for i, u := range m.Units {
 		if u.Loan == message.LentToWrite {
@@ -234,7 +241,8 @@ func Check(m *message.Mapping) error {
 	return nil
 }
 
-// RecallSatisfied reports whether the mapping satisfies a recall.
+// RecallSatisfied reports whether the members have given back what a recall asks for. After a recall with Close, no member may be
+// present. After any other, none of its units may have a higher loan than r.Loan.
 func RecallSatisfied(m *message.Mapping, r message.Recall) bool {
 	if r.Close {
 		return !m.Attended()

@@ -99,7 +99,8 @@ func (t *Trust) Sign(key Key, s Statement) Statement {
 	return s
 }
 
-// digest returns the hash that the signature of s covers.
+// digest returns the hash that the signature of s covers. It includes the register, so that a certificate for one register is
+// not valid for another (SIGNED3). Only the test hook leaves the register out.
 func (t *Trust) digest(s Statement) Digest {
 	inCertificate := s.Claim <= Permitted // Written or Permitted
 	if t.Without == NameRegister && inCertificate {
@@ -119,7 +120,8 @@ func (t *Trust) quorum(group []message.Member) int {
 	return Quorum(len(group))
 }
 
-// missingVotes returns the largest number of keys that any group still lacks for a quorum.
+// missingVotes returns how many more signers are needed for a quorum in every group. keys are those that have signed so far. A
+// key counts once, and only for the groups that its member belongs to. The result is the largest shortfall of any group.
 func (t *Trust) missingVotes(groups registers.Groups, keys []message.PublicKey) (maxMissing int) {
 	for _, group := range groups {
 		need := t.quorum(group)
@@ -192,7 +194,7 @@ func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
 		return t.anyEpoch(id, keys)
 	}
 
-	epoch := c.Tag.Op
+	epoch := c.Tag.Op // in a signed register, Op is the epoch in which the permits were issued (SIGNED8)
 	group := t.certifiers(id, epoch)
 	if epoch > t.Registers.Epoch || len(keys) != t.quorum(group) {
 		return false
@@ -200,7 +202,8 @@ func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
 	return t.missingVotes(registers.Groups{group}, keys) == 0
 }
 
-// Check returns nil if a record may be accepted and stored (SIGNED3). Missing means that a newer directory may know its signers.
+// Check returns nil if a record may be accepted and stored (SIGNED3). An error with the code Missing means that the signatures
+// are valid, but that this directory does not know their keys as a quorum. A newer directory may know them.
 func (t *Trust) Check(id message.RegisterID, r *Record) error {
 	why := t.checkSignatures(id, &r.Certificate)
 	if why == "" && r.Digest != sha256.Sum256(r.Value) && t.Without != CheckValues {

@@ -26,8 +26,8 @@ import (
 type Keys struct {
 	Cluster  string
 	Majority int                       // signatures that a receipt needs: the size of a majority of a company's owners
-	Of       map[message.CompanyID]int // the companies that need another number
-	Public   []string                  // of nodes and witnesses
+	Of       map[message.CompanyID]int // overrides Majority for the listed companies
+	Public   []string                  // the public keys of nodes and witnesses, as in the last line above
 }
 
 // maxKeys limits the size of a key file. A key takes about 100 bytes, and a cluster has up to 1024 nodes.
@@ -104,7 +104,7 @@ func (k *Keys) read(words []string) error {
 	}
 
 	if _, err := parsePublic(words[0]); err != nil {
-		return refusal.RewordError(err) // parsePublic's texts are frozen, and have a better wording for users
+		return refusal.RewordError(err) // parsePublic's error texts are replicated state, so they are reworded for display
 	}
 	if !slices.Contains(k.Public, words[0]) {
 		k.Public = append(k.Public, words[0])
@@ -238,7 +238,8 @@ func (k *Keys) node(name string) (message.NodeID, bool) {
 	return message.NodeID(id), ok && err == nil && NodeName(k.Cluster, message.NodeID(id)) == name
 }
 
-// cosignatureTime returns the timestamp of a verified cosignature, which is between the 4-byte key ID and the signature.
+// cosignatureTime returns the timestamp of a verified cosignature. Its bytes are a 4-byte key ID, an 8-byte Unix time in
+// seconds, and the signature.
 func cosignatureTime(s note.Signature) time.Time {
 	b, _ := base64.StdEncoding.DecodeString(s.Base64)
 	return time.Unix(int64(binary.BigEndian.Uint64(b[4:])), 0).UTC()

@@ -24,7 +24,7 @@ type Witness struct {
 // sighting is a checkpoint that the witness has seen.
 type sighting struct {
 	Checkpoint
-	signed []byte // by a majority and by the witness
+	signed []byte // its text, with the signatures of a majority and of the witness
 }
 
 // Source is a witness's view of a cluster. It is not trusted.
@@ -47,7 +47,8 @@ type Fork struct {
 func (f *Fork) Error() string { return f.why.Error() }
 func (f *Fork) Unwrap() error { return f.why }
 
-// NewWitness returns a witness that has seen nothing yet. Its name appears in its signatures.
+// NewWitness returns a witness that has seen nothing yet. Its name appears in its signatures, and its private key is derived from
+// seed. keys are the cluster's.
 func NewWitness(name string, seed []byte, keys *Keys) (*Witness, error) {
 	k, err := newKey(name, kindCosignature, seed)
 	if err != nil {
@@ -143,9 +144,10 @@ func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 	return s, err
 }
 
-// checkConsistency returns an error unless the checkpoint now extends last. If now is from a later generation, it first goes
-// back to the generation of last. It can do so because the first leaf of each generation holds the final checkpoint of the one
-// before.
+// checkConsistency returns an error unless now, the newer of two checkpoints, extends last.
+//
+// Each generation of a company has a tree of its own, whose first leaf holds the final checkpoint of the previous generation. If
+// now is from a later generation than last, checkConsistency follows those links back until both are in the same tree.
 func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 	fork := func(format string, args ...any) error {
 		return &Fork{why: message.Errorf(message.Broken, format, args...), Seen: last.signed}
@@ -158,6 +160,7 @@ func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 		if err != nil {
 			return err
 		}
+		// The leaf names its own tree in after.Origin, and the final checkpoint of the previous tree in after.Before.
 		after, err := ParseAfter(text)
 		linked := err == nil && after.Origin == now.Origin
 		if !linked || tlog.CheckRecord(path, now.Size, now.Root, 0, HashOf(text)) != nil {
