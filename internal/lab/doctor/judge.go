@@ -97,7 +97,7 @@ type Tool struct {
 	Problem *graphviz.Problem // why it does not work, although it was found
 }
 
-// Paging is the outcome of an attempt to make a userfaultfd.
+// Paging is the outcome of an attempt to create a userfaultfd, with which programs map shared memory. Err is empty if it worked.
 type Paging struct{ Err string }
 
 // Host is a line of the hostfile.
@@ -136,9 +136,9 @@ const (
 	logsDisk        = 512 << 20              // bytes: four uncompacted logs of two files each
 	filesBase       = 256                    // open files needed regardless of the number of nodes
 	filesPerNode    = 8                      // connections, logs and pipes that grow with the number of nodes
-	maxClockOffset  = 500 * time.Millisecond // between a node's clock and this machine's
+	maxClockOffset  = 500 * time.Millisecond // a larger offset between a node's clock and this machine's gives a warning
 	maxNodesPerCore = 8
-	maxClockStep    = 100 * time.Millisecond // of the wall clock against the monotonic clock
+	maxClockStep    = 100 * time.Millisecond // a larger Clock.Drift gives a warning
 )
 
 // Judge evaluates the facts and returns the findings.

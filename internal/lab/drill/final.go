@@ -17,13 +17,18 @@ import (
 // finalCheck reads every key through every node, frees everything, and checks for leaks. The clients have stopped and all faults
 // are healed.
 //
-// It judges little itself. It records calls in the history, and copies of the allocation table in r.evidence, which history.Check
-// compares later: Before the run (from prepare), After the clients have stopped, and at the End, after the final frees.
+// It mostly collects evidence, which history.Check judges later. It records its calls in the history. It also completes the three
+// copies of the allocation table in r.evidence:
+//
+//	Before  read by prepare, before the run
+//	After   read here, after the clients have stopped
+//	End     read by checkLeaks, after the final frees
 func (r *run) finalCheck(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout)
 	defer cancel()
 
-	// Collect the targets that remain, and their allocations. They are hot, private or retired (formerly hot).
+	// Collect the targets that remain, and their allocations. A target is hot (shared by all workers), retired (formerly hot), or
+	// private to one worker.
 	targets := r.work.keys.all()
 	var blocks []message.Allocation // allocations that the clients may still hold
 	for _, w := range r.workers {
@@ -117,7 +122,7 @@ func (r *run) readThrough(ctx context.Context, n message.NodeID, targets []*targ
 	}
 }
 
-// readAll reads each target until that is answered.
+// readAll reads each target, and retries each read until it gets an answer.
 func (c *caller) readAll(ctx context.Context, targets []*target) error {
 	for _, t := range targets {
 		if err := retry(ctx, func() error { return unanswered(c.read(ctx, t)) }); err != nil {
@@ -268,8 +273,8 @@ func onlyArenasChanged(e *history.Evidence, companies []client.Company) bool {
 	return reportsTables && inBlocks == e.BlocksBefore && inTables < tableLimit
 }
 
-// awaitHealthy waits until every company has a leader and all its owners in polls consecutive polls. If ctx ends first, the error
-// describes the last problem.
+// awaitHealthy waits until every company has a leader and all its owners, and has had them in the given number of consecutive
+// polls. If ctx ends first, the error describes the last problem.
 func awaitHealthy(ctx context.Context, view View, polls int) error {
 	healthy := 0
 	return retry(ctx, func() error {

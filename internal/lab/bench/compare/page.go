@@ -88,8 +88,8 @@ func (r *Report) parameters(b *bufio.Writer) {
 	Markdown(b, rows)
 }
 
-// hasBaseline reports whether a row is compared with a real measurement. The alternative, the constant Second, is only a target,
-// and the pages show no targets.
+// hasBaseline reports whether a row is compared with a real measurement. The other rows are compared with Second, a fixed time of
+// one second. That serves only to state a target, and the pages show no targets.
 func (r *Row) hasBaseline() bool { return r.Theirs.Work != Second }
 
 // outcomes returns the outcomes of the rows in a space-separated list, in that order. It skips rows that the report lacks.
@@ -145,7 +145,7 @@ func (o *Outcome) ratioText() string {
 	return fmt.Sprintf("**%s× %s** (%s–%s)", grouped(x.Median), word, grouped(x.Min), grouped(x.Max)) + o.failureNotes()
 }
 
-// grouped is Number with thousands separators.
+// grouped formats v like Number, and adds thousands separators unless the result has a fraction.
 func grouped(v float64) string {
 	s := Number(v)
 	if strings.Contains(s, ".") {

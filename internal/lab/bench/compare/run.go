@@ -11,9 +11,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file runs a comparison. Each Row pairs a task on dmalloc (Ours) with a task on a baseline (Theirs). A round measures both
+// tasks of a row once. A peer is a system that can be measured, such as etcd, and package peer starts its servers.
+
 // Bench runs measurements. The real implementation starts processes; tests return fixed numbers.
 type Bench interface {
-	// Open starts a server of package peer and returns its version. A *peer.Missing error means that it is not installed.
+	// Open starts a server of package peer and returns its version. under gives the network and disk delays to inject. A
+	// *peer.Missing error means that the server is not installed.
 	Open(ctx context.Context, server string, under delay.Conditions) (version string, err error)
 	// Close stops the server.
 	Close(server string)
@@ -89,7 +93,8 @@ func Plan(rows []Row) []Outcome {
 	return all
 }
 
-// runServers measures rows that need the same servers.
+// runServers measures a group of rows that need the same servers. heap names the dmalloc cluster and server the baseline; either
+// may be empty. It returns an error only if ctx ends.
 func runServers(
 	ctx context.Context, b Bench, heap, server string, group []*Outcome, rounds int, progress func(*Outcome, int),
 ) error {

@@ -298,7 +298,7 @@ func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Durat
 		if _, ours := s.(*documentTarget); !ours {
 			try, cancel = context.WithTimeout(ctx, tryFor)
 		}
-		rev, err := s.change(try, 1)
+		rev, err := s.change(try, 1) // listen has made change 0, which created the target
 		cancel()
 		if err == nil {
 			at, err := h.await(ctx, rev)

@@ -21,7 +21,7 @@ import (
 const (
 	redisTimeout  = 10 * time.Second // reply timeout if the context has no deadline
 	redisWait     = "5000"           // ms that WAIT waits for replicas
-	redisMaxReply = 64 << 20         // bytes of an answer
+	redisMaxReply = 64 << 20         // the largest reply that is accepted, in bytes
 )
 
 // redisConn has one operation in flight at a time, because Redis replies in order and WAIT blocks all later commands.
@@ -34,6 +34,8 @@ type redisConn struct {
 	out []byte
 }
 
+// dialRedis connects to the master, whichever connection of the order this is, so it ignores the connection's index. Writes wait
+// for all replicas if the peer is Redis, and for none if it is RedisVolatile.
 func dialRedis(ctx context.Context, o *Order, _ int) (Conn, error) {
 	replicas := 0
 	if o.Peer == Redis {
@@ -143,6 +145,8 @@ func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer
 	return a, errors.Join(err, waitErr)
 }
 
+// Malloc emulates an allocation: it makes up an address, and stores size zero bytes under the key for that address. The methods
+// below delete, set and get that key.
 func (c *redisConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
 	a := c.take(size)
 	_, err := c.WriteAt(ctx, make([]byte, size), a.Address)

@@ -63,7 +63,7 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 		}
 		defer stop()
 		o.Addresses = []string{address}
-		o.File = "" // discards the data
+		o.File = "" // File is now where the client stores what it receives; without one, it discards the data
 		if t.Work == compare.Download {
 			o.File = filepath.Join(copies, "read")
 		}
@@ -85,7 +85,7 @@ func (c *Comparison) shell(ctx context.Context, lines string) (out []byte, took 
 	return out, time.Since(begin), err
 }
 
-// unload frees the allocation of the uploaded file, at c.fileAt, which would otherwise fill a company.
+// unload frees the allocation that holds the uploaded file, if there is one. The file would otherwise fill a company.
 func (c *Comparison) unload(ctx context.Context) error {
 	if c.fileAt != 0 {
 		if err := c.heaps[peer.Heap].Heap().Free(ctx, c.fileAt); err != nil {
@@ -205,7 +205,7 @@ func (c *Comparison) nextEvent(ctx context.Context, t compare.Task) (time.Durati
 	if err != nil {
 		return 0, err
 	}
-	return took, heap.Revive(ctx, leader, false, func(string) {}) // keep its files, and ignore its progress
+	return took, heap.Revive(ctx, leader, false, func(string) {}) // false keeps its files; the func ignores its progress
 }
 
 // fill creates a file of incompressible data.

@@ -120,7 +120,7 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 		s.RegisterReplicas = signed.MinReplicas
 		s.Signed = true
 	case peer.HeapRuns:
-		s.Runs = 64 // preallocated blocks
+		s.Runs = 64 // as --runs, which turns on the preallocation of blocks
 	case peer.HeapSpill:
 		s.Spill = c.dir
 	default:
@@ -275,7 +275,7 @@ func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, e
 	return time.Duration(r.P50 * float64(time.Microsecond)), err // the client reports its single time as the median
 }
 
-// order builds the request for a client process to run a workload with a task's parameters.
+// order builds a peer.Order, which tells a client process to run the given workload with a task's parameters.
 func (c *Comparison) order(t compare.Task, work string) peer.Order {
 	return peer.Order{
 		Peer:        t.Peer,

@@ -98,7 +98,8 @@ func (s *Session) writeGrowthData(ctx context.Context) ([]message.Addr, error) {
 	return data, nil
 }
 
-// Traffic counters: the total bytes that nodes received, and Raft's share of them by kind.
+// The names of the nodes' traffic counters. The first counts all bytes that a node received, so its sum over the nodes is the
+// total that they sent. The others count the bytes that Raft sent, by kind. resentBytes is a part of logBytes.
 const (
 	receivedBytes = "transport_bytes_in"
 	logBytes      = "raft_log_bytes_out"
@@ -144,8 +145,9 @@ func (s *Session) settle(ctx context.Context, since time.Time) error {
 	return nil
 }
 
-// addNodeIdle adds a node to the idle cluster and counts the bytes sent. It compares them with the minimum, which is the size of the
-// moved replicas, and with the fair share, which the new node would hold if bytes were spread evenly instead of replicas.
+// addNodeIdle adds a node to the idle cluster, which has the given number of nodes, and counts the bytes sent. It compares them
+// with two figures. The minimum is the size of the replicas that moved. The fair share is what the new node would hold if the
+// cluster balanced bytes, and not the number of replicas.
 func (s *Session) addNodeIdle(ctx context.Context, nodes int, data []message.Addr) error {
 	// Sample the background traffic first, to subtract it later.
 	const samplePeriod = 3 * time.Second

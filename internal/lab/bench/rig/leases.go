@@ -47,7 +47,7 @@ func (s *Session) leases(ctx context.Context) error {
 	return s.revoking(ctx)
 }
 
-// spinReads measures reads at random offsets below leasedBytes, from n goroutines.
+// spinReads measures reads of size bytes at random offsets below leasedBytes. Each of n goroutines calls read in a tight loop.
 func spinReads(
 	ctx context.Context,
 	name string,
