@@ -269,12 +269,13 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 	}
 
 	// A retry gets the reply that the first attempt stored.
-	if i, ok := w.replies.find(m.Seq); ok && !plantedTwice {
+	if i, ok := w.replies.find(m.Seq); ok && !plantedTwice { // plantedTwice is an injected bug
 		*r = w.replies.stored()[i].result(c.cfg.ID)
 		c.restoreReport(m, r) // only for an edit of a document, whose report is not stored
 		return
 	}
 
+	// Limit the replies that one client can have stored. The client may send the request again after acknowledging earlier ones.
 	if m.Seq-w.low >= MaxWindow {
 		text := fmt.Sprintf("request %d of client %s is at least %d ahead of its oldest outstanding request (%d); nothing was changed; wait for replies before sending more",
 			m.Seq, m.Client, MaxWindow, w.low)

@@ -178,6 +178,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 		return skipped
 	}
 
+	// Allocate the space for the value. With nil, a full company makes no exception.
 	places, refused := c.placeNow(e, items, nil)
 	if refused != nil {
 		return skipped
@@ -186,7 +187,8 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	return Result{Size: uint64(len(x.Data))}
 }
 
-// gather serves a GATHER for Read. It has no clock, and so also returns keys whose deadline has passed. GatherAt skips those.
+// gather serves a GATHER on behalf of Company.Read. It does not know the time, and so also returns keys whose deadline has
+// passed. GatherAt skips those.
 func (c *Company) gather(m *message.Message) *message.Message {
 	return c.gatherWith(m, func(single *message.Message) *message.Message {
 		if single.Op == message.GET {

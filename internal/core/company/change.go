@@ -87,7 +87,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		return c.dropKeys(e, m, last)
 	}
 
-	// Allocate the space for the values. This is the last step that can refuse. nil claims no exemption from the capacity.
+	// Allocate the space for the values. This is the last step that can refuse. With nil, a full company makes no exception.
 	places, refused := c.placeNow(e, items, nil)
 	if refused != nil {
 		return *refused
@@ -164,7 +164,7 @@ func (c *Company) look(m *message.Message) *message.Message {
 	if a := c.redirectRead(m, items); a != nil {
 		return a
 	}
-	if refused := c.validateItems(message.LatestFormat, m, items); refused != nil {
+	if refused := c.validateItems(message.LatestFormat, m, items); refused != nil { // a read has no entry to state a format
 		refused.Index = c.index
 		return refused.Answer(m)
 	}
@@ -467,6 +467,7 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
+	// Reserve the space for the values now, because the commit must not fail.
 	places, refused := c.place(e, items, nil)
 	if refused != nil {
 		return *refused
@@ -487,7 +488,8 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 	return WithView(Result{Txn: m.Txn}, message.PrepareReply{Prepared: true, Acks: c.acksOf(items)})
 }
 
-// acksOf returns the strongest acks setting among the allocations that items change.
+// acksOf returns the strongest acks setting among the allocations that items change. An allocation's acks setting says how many
+// owners must have a change before the client gets its reply.
 func (c *Company) acksOf(items []message.Item) (acks message.Acks) {
 	for i := range items {
 		if x := &items[i]; x.Changes() && x.Length() > 0 {
@@ -573,8 +575,8 @@ func (c *Company) abortPrepared(txn message.Txn) {
 		return
 	}
 
-	items, err := message.ParseItems(p.data)
 	// The items were parsed when the transaction was prepared, so an error is a defect.
+	items, err := message.ParseItems(p.data)
 	if err != nil {
 		c.noteDefect("CHANGE2: %v", err)
 	}

@@ -266,6 +266,7 @@ func (c *Company) leaseEnded(e *entry, m *message.Message, l leases.Lease) {
 
 // Leases lists at most n leases by address and token, starting at (from, token). Only the leader knows their remaining time.
 func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.Lease) {
+	// first is the first page that starts at or after from.
 	first := uint64(0)
 	if from > c.cfg.Base {
 		first = (uint64(from-c.cfg.Base) + message.PageSize - 1) / message.PageSize
@@ -289,7 +290,7 @@ func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.
 	slices.SortFunc(out, func(a, b message.Lease) int {
 		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Token, b.Token))
 	})
-	return out[:min(max(n, 0), len(out))]
+	return out[:min(max(n, 0), len(out))] // the mappings may have made the list longer than n
 }
 
 // AllLeases lists all leases, so that the leader can time them.

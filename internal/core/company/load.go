@@ -13,7 +13,8 @@ import (
 // different configuration would compute different results than the others.
 //
 // A snapshot is a sequence of sections, which WriteTo describes. Each version of the encoding has added sections, and its constant
-// is named for the next feature, the first that it lacks (snapshot.go). So the two kinds of comparisons in this file mean:
+// is named for the first feature that it lacks (snapshot.go): beforeMaps is the last version without mappings. So the two kinds
+// of comparisons in this file mean:
 //
 //	version > beforeMaps    the snapshot has the section of mappings
 //	version == beforeMaps   its newest section is the one that was added just before mappings: that of tables and transactions
@@ -89,7 +90,8 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	return c, nil
 }
 
-// loadFreeze reads the freeze, and the flag that says whether an allocation has ever had its own acks setting.
+// loadFreeze reads the write freeze, which its messages call a hold. It also reads the flag that says whether an allocation has
+// ever had its own acks setting.
 func (c *Company) loadFreeze(r *reader, version uint64) {
 	c.freeze = writeFreeze{
 		token: r.num(math.MaxUint64, "hold"),
@@ -294,6 +296,7 @@ func (c *Company) loadClients(r *reader, version uint64) {
 	}
 }
 
+// loadReply reads one stored reply. seq is its request's number, relative to the client's oldest outstanding request.
 func loadReply(r *reader, version uint64) (seq uint64, a Result) {
 	seq = r.num(MaxWindow-1, "sequence number of a reply")
 	a.Code = message.Code(r.num(uint64(len(message.Codes())-1), "code of a reply"))
@@ -358,6 +361,7 @@ func (c *Company) loadLeases(r *reader) {
 	}
 }
 
+// loadRuns reads the runs of preallocated blocks (run.go). Each block's position is stored as its distance from the previous one.
 func (c *Company) loadRuns(r *reader, version uint64) {
 	c.lastRun = r.num(math.MaxUint64, "last run number")
 	for n := r.num(c.maxRecords(), "number of runs"); n > 0 && r.err == nil; n-- {
@@ -414,6 +418,7 @@ func (c *Company) loadRuns(r *reader, version uint64) {
 	}
 }
 
+// loadEnded reads the transactions that have ended, oldest first, each with the company's clock at its end.
 func (c *Company) loadEnded(r *reader) {
 	last := uint64(0)
 	for range r.num(MaxEnded, "number of ended transactions") {

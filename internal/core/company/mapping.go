@@ -41,6 +41,7 @@ func (c *Company) Mapping(a message.Addr) (found *message.Mapping) {
 	if c.maps.Len() == 0 {
 		return nil
 	}
+	// Mappings do not overlap, so only the last one that starts at or before a can contain it.
 	ordered.DescendFrom(c.maps, &message.Mapping{Address: a}, func(x *message.Mapping) bool {
 		if uint64(a-x.Address) < x.Size {
 			found = x
@@ -63,7 +64,8 @@ func (c *Company) Mappings() (all []*message.Mapping) {
 // omits scratch mappings, which are the heaps of jobs.
 func Needs(op message.Op, x *message.Mapping) bool { return op != message.SNAP || !x.Scratch() }
 
-// checkLoans refuses access to n bytes at off if any has a stronger loan than maxLoan: MAP1. The refusal has their range.
+// checkLoans refuses access to n bytes at off if any has a stronger loan than maxLoan: MAP1. The refusal has their range. From
+// the weakest to the strongest, the loans are NotLent, LentToRead and LentToWrite.
 func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan) (refused *Result) {
 	if c.maps.Len() == 0 {
 		return nil
@@ -314,7 +316,7 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 		all := []json.RawMessage{}
 		size := 0
 		ordered.AscendFrom(c.maps, &message.Mapping{Address: m.Address}, func(x *message.Mapping) bool {
-			full := size > message.MaxData-maxMapping
+			full := size > message.MaxData-maxMapping            // a mapping of the largest size would not fit
 			hasFirst := m.Value == message.MapsFirst && size > 0 // MapsFirst asks for only one mapping
 			if full || hasFirst {
 				a.Value = uint64(x.Address)

@@ -180,7 +180,7 @@ func (c *Company) forgetDropped(e *entry, items []message.Item) {
 
 		drop := message.Item{Kind: message.DropKey, Key: slots.RecordKey(string(x.Key[:message.TableID]))}
 		if c.checkKeyLocks(&message.Message{}, &drop) == nil { // the record stays if a prepared transaction has locked it
-			c.setKeyAs(e, &drop, 0, 0)
+			c.setKeyAs(e, &drop, 0, 0) // a removal needs no address and no version
 		}
 	}
 }
@@ -194,7 +194,7 @@ func (c *Company) verifyPlacement() (err error) {
 				stored[string(key[:message.TableID])] = r
 			}
 		}
-		if owner := c.redirectTarget(key, 0); owner != 0 {
+		if owner := c.redirectTarget(key, 0); owner != 0 { // without a route, only the record decides
 			err = defect("SLOTS1: a key that belongs to company %s is stored here", owner)
 		}
 		return err == nil

@@ -62,7 +62,7 @@ type Snapshot struct {
 // Snapshot captures the current state. It copies a few words per client, and shares allocations and bytes copy-on-write. That changes
 // the company's bookkeeping, so it needs exclusive access.
 func (c *Company) Snapshot() *Snapshot {
-	if plantedShort {
+	if plantedShort { // an injected bug: the snapshot lacks the last entry
 		return c.short()
 	}
 	return c.capture()

@@ -54,7 +54,7 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 // commit applies COMMIT, which creates the allocation at its home. It takes addresses for all m.Size bytes here, but charges only the
 // first block, whose size is m.Value. m.Blocks lists the parts that other companies have reserved.
 func (c *Company) commit(e *entry, m *message.Message) Result {
-	if c.ended.has(m.Txn) && !plantedRevive {
+	if c.ended.has(m.Txn) && !plantedRevive { // plantedRevive is an injected bug
 		return txnEnded(m)
 	}
 	// After a restore or a recovery, the reserved parts may be gone. m.Index says in which generation the client began, unless it
@@ -73,7 +73,7 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 		return *wrong("company %s holds a part of transaction %s and cannot be its home", c.cfg.ID, m.Txn)
 	}
 
-	if hasName(e, m) {
+	if hasName(e, m) { // the allocation is to get a name (tag.go)
 		if answer := c.admitNamed(m); answer != nil {
 			return *answer
 		}
@@ -111,6 +111,7 @@ func (c *Company) commitResult(r record) Result {
 }
 
 // confirm applies CONFIRM, which turns a reservation into a part. m.Address is the start of the whole allocation, at its home.
+// A repeated request finds the part already confirmed, and succeeds without a change.
 func (c *Company) confirm(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {

@@ -502,7 +502,7 @@ func keyConflict(p *preparedTxn) *Result {
 func (c *Company) Renew(after uint64) {
 	c.orphanMaps(after)
 	if c.tables.newest != 0 { // otherwise no key was ever set, and the snapshot keeps the format without tables
-		c.tables.newest = c.tables.keys.Renumber(nil, nil, max(c.tables.newest, after))
+		c.tables.newest = c.tables.keys.Renumber(nil, nil, max(c.tables.newest, after)) // the nil bounds select all keys
 	}
 }
 
@@ -576,6 +576,7 @@ func (c *Company) verifyTables() (err error) {
 		return err
 	}
 
+	// No arena is entirely free. Add up their sizes, which must equal the values plus the free space.
 	var arenas, values uint64
 	ordered.Ascend(c.records, func(r record) bool {
 		if r.state == message.Tabled {
@@ -620,6 +621,7 @@ func (c *Company) verifyTables() (err error) {
 			values, c.tables.space.Free(), arenas)
 	}
 
+	// The free bytes in the arenas must be zero. A large free extent is read in pieces.
 	for x := range c.tables.space.All() {
 		p := make([]byte, min(x.Size, arenaSize))
 		for at := x.Addr; at < x.End() && err == nil; at += message.Addr(len(p)) {

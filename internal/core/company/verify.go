@@ -119,6 +119,7 @@ func (c *Company) verifyRecords() (err error) {
 		err = defect("COMPANY2: %d bytes of pages are in use (%d), %d exist", c.pageBytes(), held, c.pages.Resident())
 	}
 
+	// No free extent may start inside a record.
 	for x := range c.space.All() {
 		if r, ok := c.recordContaining(x.Addr); ok && err == nil {
 			err = defect("COMPANY1: %s is free but overlaps the allocated extent %s", x, c.extentOf(r))
@@ -168,6 +169,7 @@ func (c *Company) validPartLink(r record, t *txnLink) bool {
 	if t.company == c.cfg.ID && r.state != message.Reserved { // only a reservation for a TakeBlock has its home here
 		return false
 	}
+	// CONFIRM brings the address of the whole allocation, so a part has it and a reservation does not.
 	knowsHome := t.start != 0
 	return knowsHome == (r.state == message.Part)
 }

@@ -20,8 +20,11 @@ import (
 //   - A tombstone is a small record of one attempt whose replies were evicted. It refuses all other attempts with the same
 //     idempotency key, whether or not they state an age.
 //
-// The table calls Add when it evicts replies. For a request without a reply, it asks Refuses, and also RefusesClient for old
-// senders, and MayHaveLost for replies that a recovery has lost.
+// An attempt (message.Attempt) identifies one try at a request, by the hash of its idempotency key and an ID. It may also state
+// the request's age. All times are readings of the replicated clock that the table passes in, in milliseconds.
+//
+// The table calls Add when it evicts replies. For a request without a reply, it asks Refuses. It also asks RefusesClient, which
+// covers senders from before format 7, and MayHaveLost, which covers the replies that a recovery has lost.
 //
 // An attempt's ID has 32 bits:
 //

@@ -9,8 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-// A snapshot shares everything with the store, and a later write copies only the path to its page. Each level has its own test
-// for whether it is still shared:
+// A store is a tree of three levels: the slice top points to chunks, and each chunk points to its pages. A snapshot shares the
+// whole tree with the store, and starts a new generation. A later write copies only the path to its page. Each level has its own
+// test for whether it is still shared:
 //
 //	level  is shared if                   is copied by
 //	top    Store.shared is set            extend
@@ -52,7 +53,7 @@ func (c *chunk) owns(i uint64) bool { return c.own[i/64]&(1<<(i%64)) != 0 }
 // Store holds the bytes of a window, addressed by offset. The zero Store contains only zeros, and allocates pages on the Go heap.
 // A Store must not be copied.
 type Store struct {
-	tracker *tracker // nil without an arena
+	tracker *tracker // returns unused pages to the arena (arena.go); nil without an arena
 	id      *byte    // a pointer that identifies this store in a Moment; nil until the first snapshot
 	gen     uint64   // the current generation; each snapshot starts a new one
 	shared  bool     // top is shared with a snapshot
@@ -67,7 +68,7 @@ type Store struct {
 type Snapshot struct {
 	top []*chunk
 	at  Moment
-	pin *pin // nil without an arena
+	pin *pin // keeps the snapshot's pages from returning to the arena; nil without an arena
 }
 
 // Snapshot returns a snapshot of the current contents. It modifies the store's metadata, so it must not run concurrently with
@@ -304,7 +305,7 @@ func (s *Store) zeroPage(i, at, n uint64) {
 		s.drop(i)
 		return
 	}
-	clear(s.mutable(i, false)[at : at+n])
+	clear(s.mutable(i, false)[at : at+n]) // false: the rest of the page must keep its contents
 }
 
 func isZero(p []byte) bool {
