@@ -56,6 +56,7 @@ func (ev *evaluator) findShortages() (all []shortage) {
 // first of those shortages. The text is empty if there is none.
 func (r Report) describe(selected func(shortage) bool) (items string, first shortage) {
 	seen := map[string]bool{}
+	// Go backward, so that the last shortage assigned to first is the earliest one.
 	for _, s := range slices.Backward(r.shortages) {
 		if selected(s) {
 			first = s
@@ -105,6 +106,8 @@ func (r Report) Copying(id message.NodeID) string {
 
 // Needs says why a node's files must not be discarded yet, or returns "" (HEALTH8). stuck means that waiting will not help.
 func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
+	// A drained node is a leaving one that has no replica left. It may still have parts of snapshots, so it must wait if no owner
+	// of some company can say whether it has its own copies.
 	for _, c := range r.Companies {
 		if r.Cluster.Snapshots > 0 && len(c.Missing) == len(c.Owners) && slices.Contains(r.drained, id) {
 			return fmt.Sprintf("no owner of company %s is reachable to confirm its copies; run `status` for advice", c.ID), true
@@ -124,6 +127,8 @@ func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
 		return why, s.Error != ""
 	}
 
+	// The node is running, so it is needed until the others have their copies. A copy that is failing or not yet due (Recent)
+	// counts only if fewer than two owners have the item.
 	failing := func(s shortage) bool { return s.Error != "" && !s.Lost && s.copies < 2 }
 	if items, s := r.describe(failing); items != "" {
 		return fmt.Sprintf("node %s cannot copy %s: %s", s.node, items, s.Error), true
@@ -137,7 +142,7 @@ func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
 
 // CheckRemoval returns an error if a leaving node cannot leave without the user's help.
 func CheckRemoval(r Report, id message.NodeID) error {
-	if slices.Contains(r.stranded, id) {
+	if slices.Contains(r.stranded, id) { // it has a replica for which no other node has space
 		return message.Errorf(message.OutOfMemory, "node %s cannot leave yet: its replicas no longer fit on the other nodes; add a node or delete data; the removal will then finish by itself",
 			id)
 	}

@@ -39,7 +39,7 @@ func (ev *evaluator) criticalDomains() []Domain {
 		for _, n := range replicas {
 			for _, i := range of[n] {
 				held[i]++
-				if held[i] == spare+1 {
+				if held[i] == spare+1 { // one replica too many; testing for equality marks the domain only once
 					all[i].crowded = all[i].crowded || (settled && spare > 0)
 					mark(&all[i])
 				}
@@ -132,6 +132,7 @@ func (ev *evaluator) placement() {
 	}
 
 	present := ev.d.Present()
+	// unzoned has the nodes without a zone whose host has other nodes with one.
 	var staying, unzoned []message.NodeID
 	for _, n := range present {
 		if !n.Leaving {
@@ -142,6 +143,7 @@ func (ev *evaluator) placement() {
 		}
 	}
 
+	// Choose the advice. The first case that matches decides, and without one the general advice stays.
 	misplaced := func(c Company) bool { return ring.Misplaced(ev.d, c.Owners, staying) }
 	advice := "spread the nodes evenly over more " + avoidable[0].Kind + "s"
 	switch {

@@ -47,7 +47,8 @@ func (c Cuts) separates(a, b message.NodeID) bool {
 	return c[[2]message.NodeID{a, b}] || c[[2]message.NodeID{b, a}]
 }
 
-// MayLead returns the live owners that can reach a majority of the company's voters. Only they can lead it.
+// MayLead returns those of the owners in living that can reach a majority of the company's voters, counting themselves. Only they
+// can lead it. voters is the number of all voters, living or not.
 func MayLead(living []message.NodeID, voters int, cuts Cuts) []message.NodeID {
 	return slices.DeleteFunc(slices.Clone(living), func(a message.NodeID) bool {
 		reached := 0

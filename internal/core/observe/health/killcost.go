@@ -61,6 +61,8 @@ func KillCosts(r Report, down []message.NodeID) string {
 			lost = append(lost, c.ID)
 		}
 	}
+	// The loop above ignores the topology, which the cost of a single node takes into account. So prefer that cost if only one
+	// node is down, or if the loop has found no loss.
 	if len(down) == 1 || len(lost) == 0 {
 		return alone
 	}
@@ -98,7 +100,7 @@ func (c Company) serving() []message.NodeID {
 // node. cuts are the cut links. components is the first result of evaluator.components, or nil to ignore the topology.
 func (c Company) canElect(without message.NodeID, cuts Cuts, components []int) bool {
 	living := slices.DeleteFunc(c.serving(), func(n message.NodeID) bool { return n == without })
-	if components != nil {
+	if components != nil { // treat the links between different components as cut too
 		apart := Cuts{}
 		for _, a := range living {
 			for _, b := range living {
@@ -117,7 +119,7 @@ func (c Company) spansComponents(components []int) bool {
 	first := -1
 	for _, n := range c.Owners {
 		at := components[n]
-		if at < 0 {
+		if at < 0 { // the node is down or was removed, so it is in no component
 			continue
 		}
 		if first >= 0 && at != first {
@@ -136,6 +138,7 @@ func (ev *evaluator) components(without message.NodeID) (part []int, parts int) 
 		return nil, 0
 	}
 
+	// Build the graph on the first call. A node relays if its process is running, even if it has not answered (silent).
 	if ev.neighbors == nil {
 		ev.neighbors = make([][]message.NodeID, len(ev.d.Nodes))
 		ev.relays = make([]bool, len(ev.d.Nodes))
@@ -161,6 +164,7 @@ func (ev *evaluator) components(without message.NodeID) (part []int, parts int) 
 		}
 	}
 
+	// Search breadth first from each node that is in no component yet. The queue stays empty for any other node.
 	for first := range part {
 		visit(message.NodeID(first), first)
 		if len(queue) == 0 {

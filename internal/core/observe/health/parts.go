@@ -11,6 +11,16 @@ import (
 	"dmalloc/message"
 )
 
+// This file evaluates the companies and the register shards. A company sorts its owners into these lists:
+//
+//	Owners      the voters; an owner that is still joining is not among them
+//	Missing     voters whose node does not answer
+//	Broken      voters whose node answers, but whose replica does not serve
+//	CatchingUp  serving voters that lag behind the others, and joining owners whose node answers
+//	CutOff      serving voters that cannot reach the leader or, if there is none, a majority
+//
+// setState then derives the company's state from these lists and from its leader.
+
 // company evaluates one company, and returns what it needs to become available.
 func (ev *evaluator) company(d *message.Company) (Company, []need) {
 	c := Company{
@@ -180,11 +190,12 @@ func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.Repl
 func (ev *evaluator) setState(c *Company, servers, absent []message.NodeID) []need {
 	serving, majority := len(servers), len(c.Owners)/2+1
 	slices.Sort(c.Missing)
-	n := need{k: majority - serving, of: c.Missing}
+	n := need{k: majority - serving, of: c.Missing} // the missing owners that must return for a majority
 	if len(ev.d.Settings.Topology) > 0 {
 		n.with = servers
 	}
 
+	// The first case that matches decides, so those that make the company unavailable come before those that degrade it.
 	switch id, held := HeldBy(ev.v.Faults); {
 	case held && id == c.ID && serving >= majority:
 		c.State, c.Why = Unavailable, Held
@@ -263,6 +274,7 @@ func (ev *evaluator) registers() (needs []need) {
 		Down:   []message.NodeID{},
 		Revive: [][]message.NodeID{},
 	}
+	// Store r on every return. The fields that are added here are not cached, so they are set even if r comes from the cache.
 	defer func() {
 		ev.report.Registers = r
 		ev.report.Registers.Liars = ev.v.Liars
@@ -277,12 +289,14 @@ func (ev *evaluator) registers() (needs []need) {
 		return nil
 	}
 
+	// Reuse the result of an earlier evaluation. memory discards it when the directory or the state of a node changes.
 	if known := ev.memory().registers; known != nil {
 		r = known.report
 		return known.needs
 	}
 	defer func() { ev.memory().registers = &shards{r, needs} }()
 
+	// A member is up if its node answers with the same data directory (incarnation), and its disk responds.
 	up := map[message.Member]bool{}
 	for _, m := range append(slices.Clone(d.Members), d.Next...) {
 		s, ok := ev.answers(m.Node)
@@ -293,6 +307,7 @@ func (ev *evaluator) registers() (needs []need) {
 	}
 	slices.Sort(r.Down)
 
+	// During a reconfiguration, a shard can have an old and a new group of replicas. Its state is the worse of theirs.
 	r.Shards = ring.Shards
 	r.spare = len(d.Members)
 	for shard := range r.Shards {

@@ -48,6 +48,7 @@ func (ev *evaluator) findUnplaced() {
 		return
 	}
 
+	// A leaving node that owns such a company is stranded: it cannot leave until its replica has a new place.
 	for _, id := range r.unplaced {
 		for _, n := range ev.d.Company(id).OwnerNodes() {
 			if ev.d.Nodes[n].Leaving {
@@ -60,7 +61,7 @@ func (ev *evaluator) findUnplaced() {
 	if full := ev.fullDisks(); len(full) > 0 {
 		advice = "free disk space on " + nodes(full) + ", " + advice
 	}
-	if away := ev.unanswering(false); len(away) > 0 {
+	if away := ev.unanswering(false); len(away) > 0 { // false: omit the nodes that are still starting
 		advice = "bring back " + nodes(away) + ", " + advice
 	}
 	ev.warn("%s to wait for a new replica, because it does not fit on the other nodes with space left for writes; %s",
@@ -97,12 +98,14 @@ func (ev *evaluator) warnOfReplacements() {
 	}
 
 	used := ev.usage()
-	var example string
-	var memory uint64 // that suffices for every loss
+	var example string // the first loss after which some replica would not fit
+	var memory uint64  // a value of --memory that suffices for every loss
 	for _, l := range ev.tolerableLosses() {
 		beliefs := ev.beliefs(used, l.nodes)
 		enough := ring.MemoryToReplace(ev.d, beliefs)
 		memory = max(memory, enough)
+		// enough is 0 if the nodes have the memory already. Otherwise it is only an upper bound, so the slower Unplaced must
+		// confirm that some replica really does not fit.
 		if enough > 0 && example == "" && len(ring.Unplaced(ev.d, beliefs)) > 0 {
 			example = l.name
 		}
@@ -129,6 +132,7 @@ func (ev *evaluator) tolerableLosses() []loss {
 	}
 
 	slices.SortStableFunc(all, func(a, b loss) int { return len(b.nodes) - len(a.nodes) })
+	// A zone, a host and a node can be the same set of nodes. Of such neighbors in the list, keep only the first.
 	all = slices.CompactFunc(all, func(a, b loss) bool { return slices.Equal(a.nodes, b.nodes) })
 	return slices.DeleteFunc(all, func(l loss) bool { return !ev.needsReplacement(l) })
 }

@@ -122,7 +122,7 @@ func (s *search) deepen(left int) {
 	var open *need // the first unsatisfied need
 	for i := range s.needs {
 		n := &s.needs[i]
-		have, can := 0, 0
+		have, can := 0, 0 // the nodes of n that are chosen, and those that may still be chosen
 		for _, x := range n.of {
 			switch {
 			case s.in[x]:
@@ -144,6 +144,7 @@ func (s *search) deepen(left int) {
 		return
 	}
 
+	// Every solution has another node of the open need. Try each in turn, and exclude it from the branches that follow.
 	var tried []message.NodeID
 	for _, x := range open.of {
 		if s.in[x] || s.out[x] {

@@ -81,6 +81,7 @@ func (ev *evaluator) tolerates() int {
 		return 0
 	}
 
+	// The result is the smallest margin among the register shards, the companies, and the items that lack copies.
 	least := len(r.Nodes)
 	if r.Registers.Shards > 0 {
 		least = r.Registers.spare
@@ -91,7 +92,7 @@ func (ev *evaluator) tolerates() int {
 		least = min(least, len(reliable)-ev.writeQuorum(c))
 	}
 	for _, s := range r.shortages {
-		if !s.Recent && !s.Lost {
+		if !s.Recent && !s.Lost { // a copy that is not due yet does not count, and neither does an item that is already lost
 			least = min(least, s.copies-1)
 		}
 	}
@@ -122,6 +123,8 @@ func (c Cluster) ToleranceText() string {
 		text = "tolerates " + plural.Count(c.Tolerates, "node failure") + " now"
 	}
 
+	// companySpare is how many failures a company tolerates when all of its owners are up. atRegisterLimit says that the cluster
+	// tolerates exactly as many as the registers can.
 	companySpare := (c.Replicas - 1) / 2
 	atRegisterLimit := !c.Signed && c.RegisterReplicas > 0 && c.Tolerates == (c.RegisterReplicas-1)/2
 	switch {

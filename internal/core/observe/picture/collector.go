@@ -141,7 +141,7 @@ func (col *Collector) vote(now int64, v message.Vote) {
 	case r == nil || r.supersededBy(v):
 		r = &ballot{Votes: noVotesYet(v), preVote: v.Trial}
 		col.ballots[v.Company] = r
-	case r.hasRival(v) && now-r.at > 0: // of two concurrent candidates, show the later one
+	case r.hasRival(v) && now-r.at > 0: // of two candidates in one round, show the later one; in a tie, keep the present one
 		r.Votes = noVotesYet(v)
 	}
 

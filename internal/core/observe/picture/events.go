@@ -290,7 +290,7 @@ func (tl *Timeline) addReachability(s *State, n *Node) {
 		n.SinceMS = c.atMS
 	case was.State == n.State: // the state has not changed since the previous Tell
 		n.SinceMS = was.SinceMS
-	case known: // the state has changed since the previous one
+	case known: // the node has changed its state since the previous Tell
 		n.SinceMS = s.AtMS
 	}
 

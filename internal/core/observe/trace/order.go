@@ -8,7 +8,8 @@ import (
 )
 
 // Each node records its events by its own clock, so sorting by time alone could show a message arriving before it was sent. This
-// file estimates the differences between the clocks (Clock), and then merges the lanes by cause and by time (order).
+// file estimates the differences between the clocks (Clock), and then merges the lanes, which are the events of each node, by
+// cause and by time (order).
 //
 // A message has up to two events: its sending, and its outcome, which is its receipt or its loss to an injected fault.
 
