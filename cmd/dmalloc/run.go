@@ -222,7 +222,7 @@ func addThreadsVariables(ctx context.Context, set map[string]string) error {
 	return err
 }
 
-// options returns the options for the preloaded library.
+// options returns the options for the preloaded library, which reads them from the environment variable DMALLOC.
 func (f runFlags) options() string {
 	var words []string
 	if f.keep > 0 {

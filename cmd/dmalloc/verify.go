@@ -125,7 +125,7 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 }
 
 // verifyFile detects the type of a file and verifies it. It returns the result as a JSON value and as text. An error of type exit
-// is a usage error.
+// is a usage error. name is used only in the results; keys and data are the paths from --keys and --data, or "".
 func verifyFile(f io.Reader, name, keys, data string) (result any, text string, err error) {
 	r := bufio.NewReader(f)
 	begin, _ := r.Peek(128) // a shorter file yields what it has
@@ -161,7 +161,7 @@ func verifyFile(f io.Reader, name, keys, data string) (result any, text string, 
 // openSnapshotFile opens a file, or standard input for -.
 func openSnapshotFile(name string) (*os.File, error) {
 	if name == "-" {
-		if columns(os.Stdin) > 0 {
+		if columns(os.Stdin) > 0 { // only a terminal has a width
 			return nil, usage("cannot read a snapshot from a terminal; specify a file or use a pipe")
 		}
 		return os.Stdin, nil

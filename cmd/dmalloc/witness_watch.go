@@ -67,7 +67,7 @@ type witnessRunner struct {
 	forks   int               // how many forks of a history were found
 }
 
-// open locks the state file against other witnesses, and loads it if it exists.
+// open locks the state file against other witnesses, and loads it if it exists. keys is the path from --keys, or "".
 func (w *witnessRunner) open(keys string) (unlock func(), err error) {
 	if keys != "" {
 		w.keys, err = readKeys(keys)
@@ -128,6 +128,7 @@ func (w *witnessRunner) begin(ctx context.Context, name string) error {
 		host, _ := os.Hostname()
 		name = "witness/" + strings.Join(strings.Fields(host), "-")
 	}
+	// The witness's signing key is derived from this seed.
 	seed := make([]byte, translog.SeedSize)
 	rand.Read(seed)
 	var err error

@@ -20,7 +20,8 @@ import (
 //  2. A finds the same three nonces, and finds them in the Seen of B and of C. It creates the Record (Found).
 //  3. B and C find that A has a cluster, whose Record lists their nonces. They copy the Record (Adopt).
 //
-// A node whose nonce is not in the Record, such as one that has lost its disk, must Join instead.
+// A nonce is the random number that identifies a data directory. A node whose nonce is not in the Record, such as one that has
+// lost its disk, must Join instead.
 
 // Record says how a cluster was created. Every node computes the first directory from Settings and Hosts.
 type Record struct {
@@ -136,6 +137,7 @@ func Next(self Report, address string, now Survey) Step {
 			return Step{Why: fmt.Sprintf("all nodes are up, but the node at %s has not reached all of them yet", a.Address), Seen: nonces}
 		}
 	}
+	// This node is the first of the list, so its ID is 0, and Step.ID needs no value.
 	return Step{Action: Found, Record: newRecord(self.Settings, now)}
 }
 

@@ -156,6 +156,7 @@ func (r *Replica) wake(now time.Duration) (ticks int) {
 	}
 
 	silence := now - r.lastIdleBeat - r.times.grace()
+	// Raft's ticks are further apart than Times.Tick by the factor stretch, so fewer of them fit into the silence.
 	silentTicks := int(float64(silence/r.times.Tick) / r.stretch)
 	return r.catchUp(silentTicks)
 }
@@ -260,7 +261,7 @@ func (t Times) Between(from, to time.Duration) Passed {
 	}
 }
 
-// leaderSilent reports whether a follower's next idle heartbeat is overdue.
+// leaderSilent reports whether a follower's next idle heartbeat is overdue. It allows half an IdleStep for delays.
 func (r *Replica) leaderSilent(now time.Duration) bool {
 	return now-r.lastIdleBeat > r.times.IdleInterval()+r.times.IdleStep()/2
 }

@@ -26,6 +26,8 @@ import (
 //	dead      unreachable for so long that its replicas are replaced
 //	excluded  gets no more replicas: dead, leaving, gone, or given up by a user (Lost)
 //	usable    has started, and is not excluded. It may still be away or down.
+//
+// Company 0 is the directory. Its replicas do not count toward a node's load, so several rules treat c.ID == 0 separately.
 
 // MaxConcurrentMoves limits the number of companies that change owners concurrently, because a replica that is catching up uses the
 // other owners' disks and network.
@@ -362,6 +364,7 @@ func (p *planner) byRisk() []*message.Company {
 			all = append(all, c)
 		}
 	}
+	// spare is the number of further failures that would cost c its majority.
 	spare := func(c *message.Company) int {
 		live, voters := p.countVoters(c)
 		return live - voters/2
@@ -531,6 +534,7 @@ func (p *planner) moveRegisters() (Change, bool) {
 	if p.d.Settings.Signed {
 		nodes = p.padSigned(nodes)
 	}
+	// Propose the change only if it would alter the list of nodes.
 	same := len(wanted) == len(nodes)
 	for i := range wanted {
 		same = same && wanted[i].Node == nodes[i]
@@ -626,6 +630,7 @@ func (p *planner) balance() (Change, bool) {
 		}
 		for _, o := range c.Owners {
 			for r := range p.relocations(c, o, p.usable) {
+				// With a gap of 1, the two nodes would only swap their loads, and the replica would move back and forth.
 				if r.gap >= 2 && p.isUsable[o.Node] && !p.down(r.to) {
 					all = append(all, r)
 				}
@@ -654,7 +659,7 @@ func (p *planner) addCompany() (Change, bool) {
 	s := p.d.Settings
 	usual := Companies(s.Nodes, s.Memory) // the default number for the cluster's initial size
 	wanted := min(Companies(len(p.usable), s.Memory)+s.Companies-usual, message.MaxCompany)
-	if s.Learn || len(p.d.Companies)-1 >= wanted || p.moves > 0 {
+	if s.Learn || len(p.d.Companies)-1 >= wanted || p.moves > 0 { // minus 1, because the directory does not count
 		return Change{}, false
 	}
 

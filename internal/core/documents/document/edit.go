@@ -88,8 +88,10 @@ func AppendEdit(b []byte, e *Edit) []byte {
 	return b
 }
 
-// ParseEdit is the inverse of AppendEdit. The entry bodies alias b. The parser's id reads any short text, and after an error the
-// parser returns zeros, so its failure is checked only at the end.
+// ParseEdit is the inverse of AppendEdit. The entry bodies alias b.
+//
+// Despite its name, p.id reads any short text, including links and sigs. After an error the parser returns zeros, so ParseEdit
+// checks for a failure only at the end.
 func ParseEdit(b []byte) (*Edit, error) {
 	p := parser{b: b, text: string(b)}
 	v := p.byte()
@@ -147,7 +149,7 @@ func tooManyChanges(n uint64) error {
 }
 
 // bounds returns an error if the edit is invalid for every document. It does not parse the bodies; Check does, and the node that
-// receives an edit calls that. wrongID, below, returns an error for a text that is too long or not UTF-8.
+// receives an edit calls that. The helper wrongID returns an error for a text that is too long or not UTF-8.
 func (e *Edit) bounds() error {
 	switch {
 	case e.ID == "" || len(e.ID) > MaxEditID || !utf8.ValidString(e.ID):

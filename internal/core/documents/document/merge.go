@@ -25,7 +25,7 @@ import (
 type Met struct {
 	Change  Change
 	Entry   Entry  // the stored entry that the change found
-	Link    string // for HEAD_M and NEXT_M
+	Link    string // the stored link that a SetHead or SetNext found
 	Refused bool   // the change was skipped, because the edit is older than the history and may be a duplicate
 }
 
@@ -136,7 +136,7 @@ type subject struct {
 // deterministic: every owner runs it in log order, and watchers run it on their copies. If the edit is in the document's history,
 // nothing changes and next is nil.
 func Merge(stored []byte, version uint64, edit []byte) (next, report []byte, err error) {
-	next, report, err = MergeTo(nil, stored, version, edit, false)
+	next, report, err = MergeTo(nil, stored, version, edit, false) // a new buffer, and a report with a hash
 	return next, report, refusal.RewordError(err)
 }
 
@@ -272,7 +272,7 @@ func (m *merger) change(i int) {
 	}
 }
 
-// link applies change i, a HEAD_M or NEXT_M, to the link that current points to.
+// link applies change i, a SetHead or SetNext, to the link that current points to.
 func (m *merger) link(current *string, i int) {
 	c := &m.edit.Changes[i]
 	if *current == c.Link {

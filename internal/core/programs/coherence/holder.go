@@ -122,7 +122,7 @@ func (h *Holder) Freeze() {
 	h.epoch, h.begun = 0, false
 	Runs(0, len(h.table), h.State, func(first, n int, s State) {
 		if s == Exclusive {
-			h.mem.Protect(first, n)
+			h.mem.Protect(first, n) // stop the writes before the page is copied to its spare
 		}
 	})
 
@@ -214,11 +214,11 @@ func (h *Holder) Handle(m Message) bool {
 		h.handleReply(m)
 	case Bytes, Upgrade, AlreadyHeld, Lost:
 		h.handleReply(m)
-	case Revive:
+	case Revive: // recovery has chosen these spares, so they become valid copies again
 		h.mem.Unstow(m.First, m.Pages)
 		h.setEntries(m, Shared)
 		h.mem.Forget(m.First, m.Pages)
-	case Forget:
+	case Forget: // recovery does not need these spares
 		if h.KeepSpares { // keep them, but without a recipient, because other nodes may have changed the page since
 			h.setState(m.First, m.Pages, spare)
 			break

@@ -117,7 +117,7 @@ func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
 	}
 
 	for i, x := range m.Members {
-		if x.Left == 0 {
+		if x.Left == 0 { // Left is the first epoch without the member
 			h.present |= 1 << i
 		}
 	}
@@ -143,7 +143,8 @@ func (h *Home) send(to memberSet, m Message) {
 	}
 }
 
-// nextStamp returns a new stamp. The following value is reserved for the receiver of the page.
+// nextStamp returns a new stamp. It skips a value, because a page that moves needs two: the sender's spare gets the stamp, and
+// the receiver's copy gets the stamp plus 1, which marks it as the newer one (Holder.give).
 func (h *Home) nextStamp() uint64 {
 	h.stamp += 2
 	return h.stamp
@@ -227,7 +228,7 @@ func (h *Home) serve(w want) bool {
 	case !ready(w.first):
 		h.borrow(w.pageRun, need) // the request is served again when the loan arrives
 		return false
-	case p.holders&to != 0 && (p.exclusive || !w.write):
+	case p.holders&to != 0 && (p.exclusive || !w.write): // the requester's copy already allows this access
 		h.send(to, Message{Kind: AlreadyHeld, First: w.first})
 		return true
 	}
