@@ -261,7 +261,9 @@ func (a *authority) issue(dir string, r Role, access message.Access, n hostNames
 	name := r.String()
 	uriText := r.uri()
 	issuer := a
-	if access != message.Admin { // a limited client has its own URI, and is signed under the CA's second name (CERTS6)
+	// A client with limited access has its own URI, and is signed under a second name of the CA. Older versions, which do not
+	// enforce access levels, do not trust that name. They reject the certificate instead of granting it full access (CERTS6).
+	if access != message.Admin {
 		name = access.String() + " client"
 		uriText = limitedURI(access)
 		issuer = &authority{cert: limitedIssuer(a.cert), key: a.key}

@@ -142,7 +142,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	o.learned = t.Keys() // the credentials that the node has given this client
 	given := o           // what Conn.Options returns: the options without this Conn's own Chronicle
 	control := newControl(launcherAddress, identity.Cluster, o)
-	o.Chronicle = control.Chronicle
+	o.Chronicle = control.Chronicle // reads the launcher's event log
 
 	c, err := connect(t, &d, home, control, control.States, control.Faults, o)
 	if err != nil {
@@ -206,6 +206,7 @@ func connect(
 ) (*Conn, error) {
 	t.SetSeeds(o.seeds) // the addresses that were given to Dial
 	w := &connCarrier{Transport: t, home: home, roundTrip: o.roundTrip}
+	// With a topology, the routes to all other nodes lead through the home node, so HomeFirst makes the client prefer that one.
 	h, err := New(Config{
 		Carrier:   w,
 		Home:      home,
@@ -237,8 +238,9 @@ func (c *Conn) SetPeers(nodes []message.Node) {
 	c.setDirectory(d)
 }
 
-// connCarrier is the Carrier of a Conn. If the cluster has a topology (a list of the only links that its nodes may use), the
-// client connects to only one node, the entry node. Its requests then take the same routes as that node's own.
+// connCarrier is the Carrier of a Conn: it delivers the Heap's messages over a transport. Normally it connects to each node
+// directly. If the cluster has a topology (a list of the only links that its nodes may use), the client connects to only one
+// node, the entry node. Its requests then take the same routes as that node's own.
 //
 // The entry node is at first home. The client moves to the next node in ring order when the entry node leaves a probe unanswered
 // (checkEntryNode), or when a request fails and that node has been silent since it was sent (entrySink). Without a topology,

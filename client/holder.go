@@ -119,7 +119,8 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 		return nil, err
 	}
 
-	// A keyed write may be retried at any node, and a write with a receipt must be provable, so both go through the log.
+	// A write with an idempotency key (Keyed) may be retried at any node, and a write with a receipt must be provable. Both must
+	// therefore go through the log, and may not be absorbed.
 	needsLog := r.h.seqs.Keyed || r.m.Flags&message.Receipt != 0
 	absorb := l.WriteBack && r.m.Op == message.WRITE && !needsLog
 	if absorb {

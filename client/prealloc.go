@@ -112,8 +112,11 @@ func (c *preallocCache) isRecent(a message.Addr) bool {
 // preallocates reports whether nodes allocate small blocks themselves, from runs.
 func (h *Heap) preallocates() bool { return h.directory().Settings.Runs > 0 }
 
-// takePreallocated gets a preallocated block from the user's node, if one is available immediately. A keyed request must go through
-// the log instead, so that its reply is remembered. So must a step of a longer command, because only a company checks its fence.
+// takePreallocated gets a preallocated block from the user's node, if one is available immediately.
+//
+// Two kinds of request must go through a company's log instead. One with an idempotency key needs its reply to be stored. A step
+// of a longer command (package multistep) must fail if the heap was restored since the command began, which only a company
+// checks.
 func (h *Heap) takePreallocated(ctx context.Context, size uint64) (message.Allocation, bool) {
 	needsLog := h.seqs.Keyed || multistep.From(ctx) != nil
 	if size > message.MaxRunSize || needsLog || !h.preallocates() {

@@ -9,7 +9,14 @@ import (
 	"dmalloc/message"
 )
 
-// This file handles what comes back for an attempt. It updates the request's route and outcome as the rules in retry.go demand.
+// This file handles what comes back for an attempt, which is one transmission of a request to one node. Each event is one of
+// these:
+//
+//   - an ALIVE, by which the node confirms that it has the attempt. The attempt stays in flight.
+//   - a transport error, which ends the attempt.
+//   - a reply, which ends the attempt too. A final reply also ends the request, and any other leads to a retry.
+//
+// The functions here update the request's route and outcome as the rules in retry.go demand.
 
 // drainEvents handles the queued events without waiting. It returns the final reply, if there is one.
 func (r *request) drainEvents(ctx context.Context) *message.Message {
@@ -85,11 +92,16 @@ func (r *request) measureReply(from message.NodeID, reply *message.Message, took
 	l := r.h.latency
 	l.reply.Add(from, took)
 
+	// slack is extra time that the timeouts allow in a slow cluster. A change that has committed quickly at its first attempt
+	// shows that it is no longer needed.
 	committedAtOnce := r.outcome.logged && reply.Index != 0 && r.attempts.started == 1 // Index is the change's log index
 	if committedAtOnce && took < timing.SlowSync && l.slack.Load() != 0 {              // the cluster is fast again
 		l.slack.Store(0)
 	}
-	if took < l.liveness.Get(from).Mean() { // the round trip cannot have taken longer
+
+	// liveness estimates the bare round trip to a node. A reply also includes the node's work, so it is a useful sample only if
+	// it is faster than the estimate.
+	if took < l.liveness.Get(from).Mean() {
 		l.liveness.Add(from, took)
 	}
 }

@@ -227,8 +227,9 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		}
 	}
 
-	// commitOnce applies the transaction at most once under s.id. A call after an unknown outcome is a retry, and states its age.
-	// Each of commitOnce's attempts gets a new Tx, into which the session's items are copied.
+	// commitOnce applies the transaction at most once under s.id. A call after an unknown outcome is a retry, and states its age,
+	// which is the time since the first call. Each of commitOnce's attempts gets a new Tx, into which the session's items are
+	// copied.
 	if !s.inDoubt {
 		s.firstCommit = time.Now()
 	}

@@ -53,7 +53,10 @@ type Tx struct {
 	session *Session           // the session that it belongs to, if any
 }
 
-// txItem is one check or change of a transaction. Items are kept in program order. at is a heap address, not a backing address.
+// txItem is one check or change of a transaction. Items are kept in program order.
+//
+// at is the address that the program has used. In an allocation that spans companies, a company may store those bytes at another
+// address, the backing address. Tx.parts translates the one to the other.
 type txItem struct {
 	message.Item
 	at      message.Addr
@@ -284,7 +287,7 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 	return all, nil
 }
 
-// Assign completes kv.TxLog.
+// Assign implements kv.TxLog. It sets the company to which the commit sends item i.
 func (l txLog) Assign(i int, c message.CompanyID) { l.tx.items[i].company = c }
 
 // checkPlan fails if a restore has replaced a table that the transaction uses.
@@ -402,8 +405,10 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 		m.Blocks = append(m.Blocks, message.Block{Company: c})
 	}
 
-	// Phase one: the other companies prepare, and then the home decides. On the way, everyOwner is set if the commit may not return
-	// before the participants' owners have applied it. That is so under the cluster's setting `--acks all`, or if a part demands it.
+	// Phase one: the other companies prepare, and then the home decides.
+	//
+	// everyOwner says that the commit must not return until the participants' owners have applied it. The cluster's setting
+	// `--acks all` demands that, and so can a participant in its reply to PREPARE.
 	var everyOwner atomic.Bool
 	allByDefault := message.AcksDefault.All(h.directory().Settings.Acks)
 	// Compatibility: in data format 5, a participant removes a freed allocation's name only in phase two, so wait for that too.
@@ -441,7 +446,7 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 	needsVersions := h.steps != nil && h.steps.awaitParts // the caller wants the keys' new versions from the replies
 	allocatesOrFrees := func(c message.CompanyID) bool { return changesAllocations(all[c]) }
 	if everyOwner.Load() || needsVersions || slices.ContainsFunc(others, allocatesOrFrees) {
-		lagging := h.Conclude(ctx, home, m.Txn, others)
+		lagging := h.Conclude(ctx, home, m.Txn, others) // runs phase two, and waits for it
 		if errors.As(lagging, new(laggingError)) {
 			return lagging
 		}
@@ -549,13 +554,14 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 	}
 
 	// Reserve the space in the first company that has it. The commit turns the reservation into an allocation.
-	ctx = fenceIfKeyed(ctx, tx.h)
+	ctx = fenceIfKeyed(ctx, tx.h) // under an idempotency key, fail if the heap is restored meanwhile
+
 	var alarm error // the first refusal that a nearly full disk has caused
 	for tried := map[message.CompanyID]bool{}; ; {
 		c, ok := tx.h.chooseCompany(size, tried)
 		// The estimates may be out of date, so ask the other companies too, unless the size exceeds any company's address range.
 		if !ok && !tx.h.seqs.Keyed && size <= message.WindowSize {
-			c, ok = tx.h.emptiestCompany(0, tried)
+			c, ok = tx.h.emptiestCompany(0, tried) // size 0 accepts a company whatever its estimated free space
 		}
 		if !ok && alarm != nil {
 			return 0, alarm
@@ -585,7 +591,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 			return 0, err
 		}
 
-		tx.h.noteReply(ctx, c, a, 0)
+		tx.h.noteReply(ctx, c, a, 0) // updates the estimate of c's free space; 0, because the reply already counts this block
 		tx.add(message.Item{Kind: message.TakeBlock, Of: m.Txn, Size: size}, a.Address)
 		return a.Address, nil
 	}

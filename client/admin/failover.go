@@ -57,7 +57,8 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 	candidatesOf := ac.candidates(ctx, node, faults)
 
 	// Wait in parallel for a successor in each company that the node led. A company without candidates is reported even if
-	// another node leads it, because it has lost its majority.
+	// another node leads it, because it has lost its majority. For such a company owners is empty, so awaitSuccessor fails at
+	// once.
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex // guards f
@@ -95,7 +96,8 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 	return f, nil
 }
 
-// ledTerms returns the term of each company that a node leads. It uses the leader cache if the node does not answer in time.
+// ledTerms returns the Raft term of each company that a node leads. It asks the node itself. If the node does not answer in time,
+// ledTerms uses the leaders that this client has cached from earlier replies.
 func (ac AdminClient) ledTerms(ctx context.Context, node message.NodeID) map[message.CompanyID]uint64 {
 	led := map[message.CompanyID]uint64{}
 	s := rpc.NodeStatus(ctx, ac.backend, node)
@@ -138,7 +140,7 @@ func (ac AdminClient) candidates(
 		var alive []message.NodeID
 		voters := 0
 		for _, o := range c.Owners {
-			if o.Joining {
+			if o.Joining { // a learner, which has no vote
 				continue
 			}
 			voters++

@@ -17,7 +17,8 @@ import (
 
 // This file reads the data for the allocations graph. A company's map (heapmap.Map) lists the ranges of blocks in it. A node has
 // to scan the company's blocks to produce one, so the client caches each map, and reads it again only if a new picture of the
-// cluster shows that the company has applied more log entries or has another leader.
+// cluster shows that the company has applied more log entries or has another leader. A picture (picture.State) is a summary of
+// the state of all nodes and companies, which poller.go assembles from the nodes' reports.
 //
 // Each picture leads to one call of refresh, which is a round. A round starts the reads that are due, and waits for them only
 // briefly. A read that takes longer continues in the background, and a later round returns its map.
@@ -213,7 +214,8 @@ func (r *mapReader) readNode(ctx context.Context, n message.NodeID, versions []m
 		blocks += m.Allocations
 
 		r.mu.Lock()
-		if c := r.companies[v.company]; c.want.node == n { // otherwise a new leader may have answered first
+		// Discard the map if the company's source has changed during the read, because the new leader may have answered first.
+		if c := r.companies[v.company]; c.want.node == n {
 			if c.Map != nil && m.Last.Index > c.Last.Index {
 				c.changedIn = r.round
 				r.lastChange = r.round

@@ -236,7 +236,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 func describeCompany(d *message.Directory, c message.Company, statuses map[message.NodeID]message.NodeStatus) Company {
 	out := Company{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
 	var applied uint64 // the highest index that a voter has applied
-	following := 0     // the voters that answer and are not stranded, that is, leaderless for longer than an election takes
+	following := 0     // the voters that answer and are not stranded
 	for _, o := range c.Owners {
 		if !o.Joining {
 			out.Owners = append(out.Owners, o.Node)
@@ -262,6 +262,7 @@ func describeCompany(d *message.Directory, c message.Company, statuses map[messa
 
 			out.Held = out.Held || r.Held
 			out.Alive++
+			// A replica is stranded if it has been without a leader for longer than an election takes.
 			if !health.Stranded(r) {
 				following++
 			}

@@ -209,7 +209,8 @@ func (ac AdminClient) logSources(ctx context.Context, d *message.Directory) map[
 		best := slices.MaxFunc(all, byProgress)
 		leader := slices.IndexFunc(all, func(s logSource) bool { return s.leads() && s.status.Term == term })
 
-		// If at least half of the owners have answered, the others are too few to have elected a successor.
+		// A deposed leader may still claim to lead. Trust its claim only if at least half of the owners have answered, because
+		// the silent ones are then too few to have elected a successor.
 		c := d.Company(id)
 		halfAnswered := c != nil && 2*len(all) >= len(c.Owners)
 		if leader >= 0 && halfAnswered {

@@ -27,6 +27,8 @@ const (
 //	pollNode, one goroutine per node: PULSE ───────────┐
 //	pollLauncher: processes and faults, once a second ─┴─▶ reports ──▶ picture
 //
+// A pulse is the reply to PULSE. A picture (picture.State) is the summary of all reports that the viewer displays.
+//
 // All goroutines end with ctx, and tasks waits for them.
 type poller struct {
 	admin    AdminClient
@@ -137,7 +139,8 @@ func (p *poller) pollNode(n message.NodeID) {
 			wait.Signal(p.responded)
 		}
 
-		// The node has just fallen silent, and the launcher may know why.
+		// The node has just fallen silent (the first failure), or has just become unreachable (the second). The launcher may know
+		// why, and the viewer needs a new picture. Further failures change nothing.
 		if failures == 1 || failures == 2 {
 			wait.Signal(p.needLauncher)
 			wait.Signal(p.changed)

@@ -271,8 +271,8 @@ func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) m
 // If yes is false, Recover changes nothing and returns an InvalidArgument error that says what may be lost. The error is
 // also InvalidArgument if the company still has a majority, and Unavailable if no owner that answers has any of its data.
 func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, yes bool) (Recovery, error) {
-	// step is one period of waiting (wait.Step), within which all requests must finish. The waits for the nodes' work get ctx
-	// instead, and take as many steps as they need.
+	// ctx may carry a timeout for each step of the work, rather than for the whole (wait.Step). All requests below share one such
+	// step. The waits for the nodes' work get ctx instead, and start a new step whenever the nodes report progress.
 	step, cancel := wait.Step(ctx)
 	defer cancel()
 

@@ -128,8 +128,8 @@ func (ac AdminClient) newestApplied(ctx context.Context, c *message.Company, got
 var errIndexesDiffer = errors.New("the owners are at different indexes")
 
 // collectChecksums asks all owners for their checksums at the log index from. Each owner first captures its state at some index,
-// which it reports, and then hashes that state. Unless finish is set, collectChecksums stops the owners as soon as their indexes
-// differ, so that they read all data only once.
+// which it reports, and then hashes that state. Checksums from different indexes cannot be compared, and hashing reads all data.
+// So collectChecksums stops the owners as soon as their indexes differ, unless finish is set, as it is for the last attempt.
 func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, from uint64, finish bool) checksums {
 	var (
 		mu sync.Mutex // guards got and hashed
@@ -289,7 +289,7 @@ func (ac AdminClient) firstDivergentPage(
 	if !ok {
 		return 0, false
 	}
-	pagesOfPart := message.VerifyPages + part // the level selects the part too
+	pagesOfPart := message.VerifyPages + part // level VerifyPages+n asks for the checksums of the pages in part n
 	page, ok := ac.firstDivergentPart(ctx, c, index, pagesOfPart, a, b)
 	return c.Base + message.Addr(page*message.PageSize), ok
 }

@@ -27,7 +27,8 @@ type Backend interface {
 	PlaceOf(a message.Addr) (span.Place, error)
 	// Roomiest returns the company in which to allocate next, other than those in except.
 	Roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool)
-	// Allocate is Do for a request that another company could serve as well. After an error of rpc.Definite, it may be sent there.
+	// Allocate is Do for a request that another company could serve as well. If rpc.IsDefinite is true of its error, the request
+	// has certainly changed nothing, and may be sent to another company.
 	Allocate(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error)
 	// Took and Gave update the client's estimate of a company's free space, after size bytes were allocated or freed there.
 	Took(company message.CompanyID, size uint64)
@@ -273,7 +274,11 @@ func begin(ctx context.Context, b Backend, n int, address func(i int) message.Ad
 	return batch.Begin(ctx, b, n)
 }
 
-// place sets the address of x, and returns the company that stores the range. A range that crosses companies has none.
+// place sets the address of x, and returns the company that stores the range. For a range that crosses companies it returns the
+// zero Target, so that the element is performed as a single operation.
+//
+// The address in x is the backing address: the one at which that company stores the bytes. It differs from r.Address only in an
+// allocation that spans companies.
 func place(ctx context.Context, b Backend, r Range, x *message.Element) (batch.Target, error) {
 	at, err := b.PlaceOf(r.Address)
 	if err != nil {

@@ -41,9 +41,11 @@ import (
 //	either name   empty         the namespace or document is forgotten
 //
 // A document's state is the result of its steps, in order. There are two ways to read them. To replay a step is to decode and
-// apply it. To skim it is to take only an outline from it, which is faster, but possible only if the step has the whole
-// document. A checkpoint is a step that has a document's entire state, so the steps before it are obsolete. Compaction rewrites
-// the file with one checkpoint for each document.
+// apply it. To skim it is to take only an outline from it: the document's state without its content. That is faster, but
+// possible only if the step has the whole document.
+//
+// A checkpoint is a step that has a document's entire state, so the steps before it are obsolete. Compaction rewrites the file
+// with one checkpoint for each document.
 //
 // The field synced tells a crash from corruption. If a later record says that a damaged one had been synced, the file is corrupt.
 // Otherwise the damage is a torn write that was never acknowledged, and the file is truncated there.
@@ -152,7 +154,7 @@ func (j *file) open(repair bool) (err error) {
 	case head == version1:
 	case strings.HasPrefix(version1, head): // the file is new, or its creation was interrupted
 		return j.rewrite()
-	case strings.HasPrefix(head, strings.TrimSuffix(version1, " 1\n")):
+	case strings.HasPrefix(head, strings.TrimSuffix(version1, " 1\n")): // the same line with another version number
 		return message.Errorf(message.Unsupported,
 			"copy %s was written by a newer version of dmalloc: its header is %s", j.path, message.Quote(head))
 	default:
@@ -300,6 +302,8 @@ func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
 	// documents to checkpoint. A replay is unnecessary if the document is at rest and this step can be skimmed. That is true of a
 	// checkpoint (the kind Kept). It is also true of a whole document that the cluster has sent (the kind Heard), provided that
 	// the earlier steps need no replay.
+	//
+	// A document is at rest if it has nothing to send, to report or to repair.
 	heardWhole := s.Kind == offline.Heard && x.Document == s.Document && !e.replays
 	skimmable := s.Kind == offline.Kept || heardWhole
 	e.doc = x
@@ -416,7 +420,7 @@ func (j *file) append(name string, rest func(b []byte) []byte) (end int64, err e
 	return j.size, nil
 }
 
-// Do applies a step to a document, and appends it to the file.
+// Do applies a step to a document, and appends it to the file. If lasting is set, it also waits until the step is durable.
 func (j *file) Do(name string, x *offline.Copy, s *offline.Step, lasting bool) (*offline.Copy, error) {
 	x = x.Do(s)
 	end, wasteful, err := j.appendStep(name, x, s)
@@ -585,7 +589,7 @@ func (j *file) Close() error {
 	j.mu.Lock()
 	j.checkpoint()
 	j.mu.Unlock()
-	err := j.sync(endOfFile)
+	err := j.sync(endOfFile) // sync everything that has been written
 
 	j.mu.Lock()
 	end, appendErr := j.append("", j.appendCluster) // any record would do

@@ -317,7 +317,9 @@ func (w *Web) WatchDocuments(ctx context.Context, seen []client.Seen, f func(cli
 
 	alive := func() { idle.Reset(streamIdleTimeout) }
 	handle := func(e client.DocumentEvent) error {
-		if e.Kind == client.DocumentState && !e.Fresh { // the node cannot reach the owners, but another node may
+		// This event says that the node cannot reach the owners. Another node may be able to, so switch to it and end the stream.
+		// If there is none to switch to, the caller gets the event.
+		if e.Kind == client.DocumentState && !e.Fresh {
 			if left := w.leaveIsolated(node); left {
 				return message.Errorf(message.Unavailable, "node %s cannot reach the other nodes", node)
 			}

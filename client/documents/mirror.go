@@ -213,7 +213,9 @@ func NoteMirror(ctx context.Context, st *kv.Store, ns string, c message.CompanyI
 		return err
 	}
 	return st.WithNamespace(ctx, ns, func(s *kv.Schema) error {
-		check := message.Item{Kind: message.CheckKey, Key: s.MarkerKey()} // version 0: the marker must not exist
+		// The marker is a key that exists only if the namespace is being dropped or is read-only. A check for version 0 demands
+		// that it is absent.
+		check := message.Item{Kind: message.CheckKey, Key: s.MarkerKey()}
 		key := append([]byte(s.Prefix), kv.SpaceNotes)
 		set := message.Item{Kind: message.SetKey, Key: key, Value: noteSynced, Data: note}
 		_, err := st.ChangeKeys(ctx, c, check, set)

@@ -21,6 +21,15 @@ import (
 	"dmalloc/message"
 )
 
+// All document watches of a client share one changeFeed, which polls the companies, and its Board (watch.Board), the state
+// machine that decides which event each watcher gets next. Events are not pushed:
+//
+//  1. OpenDocuments registers a watch with the feed.
+//  2. When the Board has events for the watch, the feed signals the watch's channel, News.
+//  3. The caller calls Next, which takes one event from the Board and converts it to a DocumentEvent.
+//
+// Many watchers may receive the same event, so it is built and encoded only once (eventCache).
+
 // MaxWatched is the largest number of documents in one watch.
 const MaxWatched = 10_000
 

@@ -13,6 +13,9 @@ import (
 	"dmalloc/message"
 )
 
+// Each company keeps its receipts in an append-only Merkle tree. A tree head is the size and the root hash of that tree, and a
+// checkpoint is a tree head that the company's owners have signed. This file collects those signatures.
+
 // ProofClient holds the receipt methods of client.Heap.
 type ProofClient struct{ caller rpc.Caller }
 
@@ -145,7 +148,8 @@ func (pc ProofClient) cosignCheckpoint(
 		m = message.New(message.SIGN)
 		m.Company = c.ID
 		m.Index = newest.index
-		// Index makes an owner catch up first, and the TreeRequest names the tree to sign, in case it has a larger one by then.
+		// Index makes an owner catch up first. The TreeRequest names the tree to sign, because the owner may have a larger one by
+		// then. The second round is sent even if a majority has already signed, and then waits only briefly (signGrace).
 		message.Set(m, message.TreeRequest{Generation: newest.Origin.Generation, Size: uint64(newest.Size)})
 		more, err := pc.collectSignatures(ctx, lagging, m, keys, need-len(all))
 		if err != nil {

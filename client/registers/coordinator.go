@@ -22,8 +22,8 @@ import (
 // quorum has replied. The coordinator sends those requests, and deals with time and failures.
 //
 // Puts go to all replicas at once, because each should store the value. Queries at first go to only one quorum, healthy replicas
-// first, and the others are deferred. The choice of replicas affects only latency, never what counts as a quorum. These events
-// can follow:
+// first, and the others are deferred. Sending those too, because the first replicas are slow, is the hedge. The choice of
+// replicas affects only latency, never what counts as a quorum. These events can follow:
 //
 //	a replica replies Done      op takes the reply, and may begin a new round (step)
 //	a replica fails             the deferred queries are sent (handleReply)
@@ -71,7 +71,7 @@ type coordinator struct {
 func (rc RegisterClient) newCoordinator(id message.RegisterID) *coordinator {
 	r, _ := rc.shared.coordinators.Get().(*coordinator)
 	if r == nil {
-		r = &coordinator{timer: time.NewTimer(time.Hour)}
+		r = &coordinator{timer: time.NewTimer(time.Hour)} // any long time will do, because run resets the timer
 		r.mailbox.wake = make(chan struct{}, 1)
 	}
 
@@ -97,7 +97,7 @@ func (r *coordinator) call() registers.Call {
 	}
 }
 
-// groups returns the replicas of the register: one group, or two during a move.
+// groups returns the replicas of the register: one group, or the old and the new one while the register moves to other nodes.
 func (r *coordinator) groups() registers.Groups { return r.place.Groups(ring.Shard(r.id)) }
 
 // run runs op until it is done or ctx ends.

@@ -75,6 +75,9 @@ func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without .
 
 	omitsCompanies := slices.ContainsFunc(without, func(id message.CompanyID) bool { return id != Registers })
 	row := message.Snapshot{Note: note, Incomplete: omitsCompanies}
+
+	// Decide calls run, unless an earlier attempt under the same idempotency key has already committed KEEP. It then calls resume
+	// with the data of that commit, which is the snapshot's entry in the list.
 	run := func(b Backend) (CreateResult, error) { return New(b).create(ctx, row, without...) }
 	resume := func(_ Backend, data []byte) (s CreateResult, err error) {
 		err = json.Unmarshal(data, &s.Snapshot)
@@ -98,8 +101,9 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		defer registers.close()
 	}
 
-	// If the registers have no quorum but were never used, the snapshot leaves them out, provided that its note can say so.
-	// Otherwise, a failure to read them is reported after the cut, and any other error at once.
+	// If the registers have no quorum but were never used, the snapshot leaves them out, provided that its note has space to say
+	// so. Otherwise the snapshot fails. If the registers are merely unavailable, that is reported after the cut. Any other error
+	// is reported at once.
 	note := strings.TrimSpace(row.Note + " " + UnusedRegisters)
 	if registers.unused && len(note) <= message.MaxNote {
 		row.Note = note
@@ -165,7 +169,8 @@ type consistentCut struct {
 // instant only if every freeze lasted until then; otherwise cut retries.
 //
 // cutStep is message.SnapCapture, which ends the freezes, or message.SnapCaptureHeld, which keeps them for a restore. irregular is
-// message.SnapIrregular, or 0 if the nodes may take a client that stops polling them for dead.
+// message.SnapIrregular or 0. With 0, the client promises to poll the nodes during the freeze, and they assume that it has died
+// if the polls stop.
 func (sc SnapshotClient) cut(
 	ctx context.Context,
 	cutStep, irregular uint64,

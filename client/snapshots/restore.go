@@ -48,8 +48,8 @@ type RestoreResult struct {
 
 const (
 	maxRestoreAttempts = 16
-	// regularAttempts is the number of attempts in which the nodes may take a silent client for dead. Later ones set
-	// message.SnapIrregular, in case that is why the earlier ones have failed.
+	// regularAttempts is the number of attempts in which the nodes assume that the client has died if it stops polling them. A
+	// slow client could fail every attempt that way, so later attempts turn this off with message.SnapIrregular.
 	regularAttempts = 3
 
 	foundersTimeout   = 10 * time.Second // how long to wait for owners that make no progress in fetching the snapshot
@@ -307,7 +307,7 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 	}
 
 	// The request may still be in flight. After fenceRestores it can no longer commit, so the directory then shows the final
-	// outcome.
+	// outcome: the restore has committed if its undo snapshot is listed.
 	var d *message.Directory
 	fenceErr := sc.fenceRestores(ctx, "")
 	if fenceErr == nil {
@@ -678,8 +678,10 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 	return err
 }
 
-// fenceRestores makes the directory refuse every restore that has been planned so far. finished is empty, or the undo
-// snapshot of a restore whose registers have all been written.
+// fenceRestores makes the directory refuse every restore that has been planned so far. The request raises the directory's epoch,
+// and a plan is valid only for the epoch that it was made in.
+//
+// finished is usually empty. To report that a restore's registers have all been written, pass the ID of its undo snapshot.
 func (sc SnapshotClient) fenceRestores(ctx context.Context, finished string) error {
 	m := message.New(message.RESTORE)
 	m.Value = message.RestoreCancel

@@ -65,7 +65,8 @@ func (c *Content[V]) Put(ctx context.Context, v *V) (r Ref[V], err error) {
 			return err
 		}
 
-		// With the empty key, the put derives the key from the value.
+		// With the empty key, the put derives the key from the value. The last argument of putValue is the TTL: 0 means no
+		// expiry.
 		if t.IsBytes() && len(b) > message.MaxValue {
 			_, err = putChunked(ctx, c.tc.store, s, "", bytes.NewReader(b), kind, kv.AnyVersion)
 		} else {

@@ -228,6 +228,7 @@ func (im *importer) runIdempotent(r io.Reader) (Imported, error) {
 	defer cancel()
 	result.Generations = im.planned.Generations()
 	result.Counted = true
+	// Store the result. If a concurrent attempt has stored its own first, PinResult returns that one.
 	result, err = idempotency.PinResult(ctx, keyed, func() (recorded, error) { return result, nil })
 	return result.imported(), err
 }
@@ -465,7 +466,8 @@ func (im *importer) prepare() error {
 		}
 	}
 
-	// If the rows are too large for one company, spread an existing table over all companies first, and do not pack a new one.
+	// A packed table starts in only the companies that are already in use. If the rows are too large for one company, spread an
+	// existing table over all companies first, and do not pack a new one.
 	if im.schema != nil {
 		if im.outgrows() {
 			im.spread()

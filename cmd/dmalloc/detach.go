@@ -40,8 +40,9 @@ func (f *upFlags) checkDetach(cmd *cobra.Command) error {
 
 // detach starts the launcher as a background process, and waits until its cluster is ready.
 func detach(s *sessionFlags) error {
-	// The background process chooses between the default ports and free ones by whether the user is at a terminal. It cannot see
-	// that itself, so Start passes it on, as Child.Note. report is the JSON that presence.serve sends back.
+	// The background process needs to know whether the user is at a terminal, to choose between the default ports and free ones.
+	// It cannot see that itself, so it receives Start's argument as Child.Note. report is the JSON that presence.serve sends
+	// back.
 	report, err := background.Start(strconv.FormatBool(s.interactive()))
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && failed.Exited() {
 		return exit{status: failed.ExitCode()} // it has printed its error

@@ -125,14 +125,14 @@ addresses change. It prints {"event":"listening",…}, {"event":"ready"} and {"e
 	return cmd
 }
 
-// run completes the flags, and runs the node on its own or for a launcher.
+// run fills in the flags from the environment and the configuration file, and runs the node on its own or for a launcher.
 func (f *nodeFlags) run(cmd *cobra.Command) error {
 	syscall.Umask(0o077) // Dragonboat would create files that others can read, and --data may be open to them
 	f.sources = newNodeConfig(cmd.Flags(), os.Environ())
 	if err := f.sources.load(); err != nil {
 		return err
 	}
-	f.given(cmd)
+	f.given(cmd) // notes which of the cluster's settings were set explicitly
 	if f.peers != "" || f.join != "" {
 		return f.runStandalone(cmd.Context())
 	}

@@ -153,7 +153,7 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 	}
 }
 
-// Fetch asks one owner for the changes that it has now. It returns a refusal as an error.
+// Fetch asks one owner for the changes that it has now, without letting it wait for more. It returns a refusal as an error.
 func (s *Source) Fetch(ctx context.Context, from message.NodeID, q Request) (*message.Message, error) {
 	return s.poll(ctx, from, q, 0, nil)
 }

@@ -152,7 +152,7 @@ func (h *Hub) drainFeed(ctx context.Context, t *table, s *kv.Schema, p *poller) 
 	if err != nil {
 		return err
 	}
-	if a.GetReply().Version != 0 { // the marker exists
+	if a.GetReply().Version != 0 { // the marker exists, which means that the table is being dropped
 		return t.droppedError()
 	}
 	return p.catchUp(ctx, a.Index)
@@ -209,7 +209,8 @@ func (p *poller) catchUp(ctx context.Context, index uint64) error {
 		last = q.Cursor
 
 		a, err := h.source.Fetch(ctx, owner, q.Request)
-		if err == nil && !a.FeedReply().Gap { // a gap is left to run, which restarts the feed when its own poll meets it
+		// Ignore a reply that reports a gap. poller.run restarts the feed when its own long poll meets that gap.
+		if err == nil && !a.FeedReply().Gap {
 			err = p.take(q, owner, a) // distributes the changes, and advances the cursor
 		}
 		if err != nil {

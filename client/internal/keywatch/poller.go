@@ -215,8 +215,8 @@ func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
 			continue
 		}
 
-		// A stored key consists of the table's ID, a byte for the key space, and the user's key. The last two cases depend on the
-		// order: a key that is in neither of the two spaces before them is one of the table's internal keys.
+		// A stored key consists of the table's ID, a byte for the key space, and the user's key. A key that is in neither
+		// SpaceKeys nor SpaceChunks is one of the table's two internal keys, which the last two cases tell apart by their length.
 		t := h.tables[string(r.Key[:message.TableID])]
 		switch space := r.Key[message.TableID]; {
 		case t == nil:

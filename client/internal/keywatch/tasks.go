@@ -202,8 +202,9 @@ func (w *Watch) readKey(ctx context.Context, key string) (c *fanout.Change, err 
 	return c, err
 }
 
-// load reads a key whose value the feed has omitted. One watch reads it for all that have the same change. The others wait on
-// Shared.loading, and then look again: they find the result or, after a failure, one of them takes over.
+// load runs a Load task, which reads a key whose value the feed has omitted. Several watches may have the same change, and only
+// one of them does the read. The others wait for the channel Shared.loading to close, and then look again. They find the result
+// or, if the read has failed, one of them repeats it.
 func (w *Watch) load(ctx context.Context, t *fanout.Task) error {
 	h := w.hub
 	for {

@@ -118,7 +118,7 @@ func (st *Store) droppedNamespace(d *message.Directory, name string, dropping bo
 	former := d.Former // the namespaces that have been removed
 	if t := d.Table(name); t != nil && t.Pager != nil && dropping {
 		former = []message.Former{{Name: name, Companies: t.Companies}}
-	} else if t != nil {
+	} else if t != nil { // the name is still in use
 		return nil
 	}
 
@@ -189,7 +189,7 @@ func (st *Store) changeUnblocked(
 	}
 }
 
-// changeKeyIdempotent is ChangeKey for a keyed request.
+// changeKeyIdempotent is ChangeKey for a keyed request. items has the checks, followed by the change of the key.
 func (st *Store) changeKeyIdempotent(
 	ctx context.Context,
 	c message.CompanyID,
@@ -202,7 +202,7 @@ func (st *Store) changeKeyIdempotent(
 	switch {
 	case err == nil:
 		return a.ChangeReply().Version, a.Data, nil
-	case failed == 0:
+	case failed == 0: // an error other than a failed version check
 		return 0, nil, st.ExplainOutOfMemory(s, err, a, key)
 	}
 

@@ -268,7 +268,7 @@ func (st *Store) Covering(ctx context.Context, s *Schema, f func(s *Schema) erro
 			return cmp.Or(refreshErr, err)
 		}
 		wider := *s
-		wider.Span = len(d.Companies) // Span sets the reach
+		wider.Span = len(d.Companies) // Reach is the larger of Span and Companies, so it now covers the whole cluster
 		s = &wider
 	}
 }

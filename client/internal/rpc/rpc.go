@@ -67,6 +67,7 @@ func Ask(ctx context.Context, c Caller, company message.CompanyID, m *message.Me
 func AskNode(ctx context.Context, c Caller, n message.NodeID, m *message.Message) (*message.Message, error) {
 	ctx, cancel := wait.Step(ctx)
 	defer cancel()
+	// Call needs a time limit. If ctx has no deadline, use one that is in effect unlimited.
 	maxWait := 24 * time.Hour
 	if end, ok := ctx.Deadline(); ok {
 		maxWait = time.Until(end)
@@ -153,7 +154,8 @@ func updateDirectory(ctx context.Context, c Caller) (answered bool) {
 	return err == nil || LearnNewestDirectory(ctx, c)
 }
 
-// ListDirectory is [Caller.Decided], but a listing gets the newest reachable copy while the directory is down.
+// ListDirectory is [Caller.Decided] for a listing, which may be incomplete (package listing). If ctx carries one and the
+// directory is down, ListDirectory returns the cached copy instead of an error, and marks the listing as stale.
 func ListDirectory(ctx context.Context, c Caller) (*message.Directory, error) {
 	d, err := c.Decided(ctx)
 	if l := listing.From(ctx); err != nil && l.Skip(0) { // the listing may go on without company 0, the directory
