@@ -34,7 +34,7 @@ func (e *FormatError) Error() string { return "malformed message: " + e.Why }
 
 func malformed(format string, args ...any) error { return &FormatError{fmt.Sprintf(format, args...)} }
 
-// field is a bit in the bitmap of present fields. The order is that of section 2.
+// field is a bit in the bitmap of present fields. The order is that of section 2 of the package comment.
 type field uint32
 
 const (
@@ -66,7 +66,7 @@ const (
 	fCaller
 	fNameChecks
 
-	fEnd
+	fEnd // the first bit that belongs to no field
 )
 
 // wireNode returns the encoded form of a node ID, which is the ID plus 1. NoNode wraps around to 0, so that the field is omitted
@@ -188,8 +188,8 @@ func (m *Message) append(b []byte, withData bool) (_ []byte, at int, err error) 
 	return b, at, nil
 }
 
-// idsInRange reports whether Decode accepts the message's nodes and companies. An owner stops at a log entry that does
-// not decode, so none may be written.
+// idsInRange reports whether Decode accepts the message's node and company IDs. An owner stops if it cannot decode a log entry,
+// so Append must never produce such a message.
 func (m *Message) idsInRange() bool {
 	highestNode := max(wireNode(m.Source), wireNode(m.Target), wireNode(m.Final))
 	ok := m.Company <= MaxCompany && highestNode <= MaxNodes

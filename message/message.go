@@ -22,9 +22,9 @@ const (
 	Receipt                        // add the change to the company's receipt tree: section 18. This is the last available bit
 )
 
-// Deferrable is the meaning of Exclusive in a CHANGE or PREPARE, from format 7 on. The two share a bit because none is left. The
-// leader sets it while moving keys to another company may make space. A company that lacks the space then replies Busy instead
-// of OutOfMemory, and does not store that reply, so a retry can succeed.
+// Deferrable marks a CHANGE or PREPARE that may wait for space, from format 7 on. The leader sets it if space could still be
+// freed by moving keys to another company. A company that lacks the space then replies Busy instead of OutOfMemory, and does not
+// store that reply, so a retry can succeed. The flag shares the bit of Exclusive, because Flags has no free bit.
 const Deferrable = Exclusive
 
 // Message is the single type that clients, nodes and companies exchange. Section 2 of the package comment describes its fields.
@@ -64,7 +64,8 @@ func New(op Op) *Message {
 	return &Message{Op: op, Source: NoNode, Target: NoNode, Final: NoNode}
 }
 
-// Answer returns a reply to m: an OK with the same client, seq and company, and with source and target swapped.
+// Answer returns a reply to m with the status c. The reply has the same client, seq and company, and its source and target are
+// swapped. Its operation is OK even if it reports an error.
 func (m *Message) Answer(c Code, text string) *Message {
 	a := new(Message)
 	m.AnswerTo(a, c, text)

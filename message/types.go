@@ -201,7 +201,7 @@ func (c CompanyID) Name() string {
 	return "company " + c.String()
 }
 
-// Base returns the first address of the company's window.
+// Base returns the first address of the company's window. The directory has no window, so that of company 1 begins at HeapBase.
 func (c CompanyID) Base() Addr { return HeapBase + Addr(c-1)*WindowSize }
 
 // Limit returns the first address after the company's window.
@@ -212,7 +212,7 @@ type ClientID [16]byte
 
 func (c ClientID) String() string { return hex.EncodeToString(c[:]) }
 
-// GenerationOf returns the company generation to which a log index belongs. An index has it in its high bits.
+// GenerationOf returns the company generation to which a log index belongs. The bits above IndexBits store it.
 func GenerationOf(index uint64) uint64 { return index >> IndexBits }
 
 // Txn identifies a transaction by the client request that started it, such as the MALLOC of an allocation that spans companies.
@@ -244,7 +244,8 @@ type Block struct {
 	Nodes   []NodeID  `json:"nodes"`
 }
 
-// State is the allocation state of an extent. The home of an allocation that spans companies is the company of its first block.
+// State is the allocation state of an extent, which is a range of addresses in one company. Part and Freeing occur only in
+// allocations that span companies. The home of such an allocation is the company of its first block.
 type State uint8
 
 const (
@@ -295,7 +296,8 @@ type Allocation struct {
 	Acks    Acks    `json:"acks,omitempty"` // as chosen at allocation; omitted if the cluster's setting applies
 }
 
-// Settings are the parameters with which a cluster was created. They never change, except through entries in the directory's log.
+// Settings are the parameters with which a cluster was created. Most never change, except through entries in the directory's log.
+// Acks, ReplaceAfter, WriteBack, Runs and Cache may differ at each start, and a node fills them in from its own configuration.
 type Settings struct {
 	Cluster   string `json:"cluster"`            // 16 hexadecimal digits; keeps out the nodes of other clusters
 	Version   int    `json:"version"`            // the format of the stored files
@@ -382,7 +384,8 @@ type Company struct {
 	Generation uint64 `json:"generation,omitempty"`
 	// Image is the hash of the snapshot chunk from which this generation started.
 	Image string `json:"image,omitempty"`
-	// Tree is the right edge of the receipt tree when this generation started from a snapshot. The snapshot's own tree is older.
+	// Tree is the receipt tree that this generation continues, if it started from a snapshot. The snapshot's own tree is older.
+	// Only the right edge is stored: the few hashes that suffice to append a leaf and to compute the root.
 	Tree string `json:"tree,omitempty"`
 	// Restored is the latest generation that started from a snapshot or empty, rather than from the previous generation's state.
 	Restored uint64 `json:"restored,omitempty"`

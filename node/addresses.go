@@ -67,10 +67,10 @@ func (n *Node) askUnlistedNodes(ctx context.Context) {
 
 	ctx, cancel := context.WithTimeout(ctx, unlistedTimeout)
 	defer cancel()
-	_ = wait.Each(unlisted, func(p message.Node) error { // the next refresh asks again
+	_ = wait.Each(unlisted, func(p message.Node) error { // errors are ignored, because the next refresh asks again
 		m := message.New(message.DIRECTORY)
-		m.Epoch = d.Epoch // the version that this node already has
-		a, err := n.transport.Call(ctx, p.ID, m, nil)
+		m.Epoch = d.Epoch                             // the epoch that this node already has
+		a, err := n.transport.Call(ctx, p.ID, m, nil) // nil: no callback for signs of life
 		if err != nil {
 			return err
 		}

@@ -21,8 +21,8 @@ import (
 //	          ─▶ Removed    dropReplica is about to delete the files
 //	          ─▶ no record  identity.Dropped remembers the replica's ID, so that a stale directory cannot start it again
 //
-// Starting a replica needs only the directory's word. Deleting one also needs that of its company (checkMembership), unless a
-// restore or a recovery has replaced its whole generation.
+// The node starts a replica as soon as the directory lists it. Before it deletes one, the replica's company must also confirm the
+// removal (checkMembership), unless a restore or a recovery has replaced the whole generation.
 
 // dropTimeout limits one attempt to delete a replica. The next tick tries again.
 const dropTimeout = 3 * time.Second
@@ -65,7 +65,7 @@ func (n *Node) reconcileAssignments() {
 	n.dropUnassigned(d)
 	for i := range d.Companies {
 		c := &d.Companies[i]
-		n.owners.SetReplicaNodes(c.ID, c.Owners) // tells Raft on which node each replica is
+		n.owners.SetReplicaNodes(c.ID, c.Owners) // tells Raft which node has each replica
 		for _, o := range c.Owners {
 			if o.Node == n.cfg.ID {
 				n.startIfDue(c, o)

@@ -96,7 +96,7 @@ type Node struct {
 	// Services of features.
 	lessor      *lessor.Lessor
 	holder      *holder.Holder
-	runs        *holder.Allocator
+	runs        *holder.Allocator // serves small allocations from preallocated blocks (Settings.Runs)
 	receipts    *receipts.Ledger
 	documents   *documents.Service
 	snapshots   *snapshots.Service
@@ -121,7 +121,7 @@ type Node struct {
 
 	faults injectedFaults
 
-	// How far the node has come, from its start to its stop.
+	// The phases of the node's life, from its start to its stop.
 	founding  atomic.Bool   // this is a founder's first start, so it may answer PEER (discovery) before it is open
 	open      atomic.Bool   // the replicas are open, so requests can be served
 	announced chan struct{} // closed when the directory has recorded this start
@@ -146,8 +146,8 @@ const maxQueries = 8 + tasks.MaxRunning // concurrent slow requests, such as SQL
 
 // Start opens the node's files and begins to serve. It returns before the node has caught up: see Ready.
 func Start(cfg Config) (_ *Node, err error) {
-	// With --acks all, every owner must acknowledge each change. None acknowledges an allocation from preallocated blocks, so
-	// those are turned off.
+	// With --acks all, every owner must acknowledge each change. An allocation from preallocated blocks does not wait for any
+	// owner, so preallocation is turned off.
 	if message.AcksDefault.All(cfg.Settings.Acks) {
 		cfg.Settings.Runs = 0
 	}
@@ -252,7 +252,7 @@ func newNode(cfg Config) *Node {
 	// Every timeout that wait.Within derives from n.ctx is extended by the measured slowness of the network and the disks.
 	n.ctx, n.cancel = context.WithCancel(wait.WithAllowance(context.Background(), n.latency.Allowance))
 	n.audit = audit.New(cfg.Log, n.directory.Load)
-	n.starting.Store(cfg.Discovery != nil)
+	n.starting.Store(cfg.Discovery != nil) // only a node without a launcher uses discovery
 	return n
 }
 
@@ -397,14 +397,15 @@ func (n *Node) Close() {
 	}
 }
 
-// flushAndRelease writes back live documents, and releases leases and preallocated blocks. It needs the other nodes.
+// flushAndRelease writes back live documents, and releases leases and preallocated blocks. The steps run concurrently. They need
+// the other nodes, which may be about to stop too, so Close calls it before anything else.
 func (n *Node) flushAndRelease() {
 	n.documents.BeginShutdown()
 	ctx, cancel := wait.Within(n.ctx, releaseTimeout)
 	defer cancel()
 
 	var last sync.WaitGroup
-	last.Go(func() { n.documents.Shutdown(n.ctx) }) // first, because the other owners may be about to stop too
+	last.Go(func() { n.documents.Shutdown(n.ctx) }) // writes back the live documents
 	last.Go(func() { n.runs.EndSession(ctx) })      // returns the unused preallocated blocks
 	last.Go(func() { n.awaitFlushes(ctx) })         // lets the other nodes write their cached data to this node's replicas
 	n.holder.ReleaseAll(ctx)

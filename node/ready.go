@@ -104,7 +104,7 @@ func (n *Node) Rejoin(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// unready returns the reason for which /readyz fails, or nil. The first reasons are those that need no answer from another node.
+// unready returns the reason why /readyz fails, or nil. It begins with the checks that need no answer from another node.
 func (n *Node) unready() error {
 	if n.stopping.Load() {
 		return message.Errorf(message.Unavailable, "the node is shutting down")
@@ -121,8 +121,8 @@ func (n *Node) unready() error {
 	return nil
 }
 
-// stillCopying names something that the node has to fetch after its start. Once it has returned "", it always does: a node that
-// serves requests must not become unready because a company moves to it.
+// stillCopying names something that the node has to fetch after its start, or returns "" if there is nothing. From then on it
+// always returns "", because a node that serves requests must not become unready when a company moves to it.
 func (n *Node) stillCopying() string {
 	if n.copied.Load() {
 		return ""
@@ -146,8 +146,8 @@ func (n *Node) awaitCopies(ctx context.Context) {
 	}
 }
 
-// missingReplicas reports what a starting node lacks of the data that quorum protocols replicate: Raft replicas, and registers,
-// which include the signed ones and the modules of jobs.
+// missingReplicas reports whether a starting node still lacks Raft replicas or registers, and describes them for the user.
+// Registers include the signed ones and those that store the modules of jobs. Each service reports its other data itself.
 func (n *Node) missingReplicas() []message.MissingCopies {
 	switch {
 	case !n.startRecorded(): // no service knows yet what it should have

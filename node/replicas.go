@@ -20,7 +20,10 @@ import (
 // openLog opens the Raft logs, and connects package owner to the rest of the node. It starts no replica.
 func (n *Node) openLog() (err error) {
 	owner.LogTo(n.cfg.Log)
-	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
+
+	// After a restart, the directory does not show an upgrade until its log is replayed. Format below therefore returns at least
+	// the data format that the identity file has recorded.
+	stored := n.identity.Version
 	n.owners, err = owner.Open(owner.Config{
 		Node:        n.cfg.ID,
 		Incarnation: n.cfg.Incarnation,
@@ -158,7 +161,7 @@ func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assign
 // newMachine returns the state machine of a company, in the state before its first log entry.
 func (n *Node) newMachine(id message.CompanyID) owner.Machine {
 	initial := ring.Plan(n.cfg.Settings, n.cfg.Hosts)
-	if id == 0 {
+	if id == 0 { // the directory
 		// Settings that may change between starts must not be part of the replicated state.
 		initial.Settings.ReplaceAfter = 0
 		initial.Settings.Cache = 0
@@ -205,7 +208,7 @@ func (n *Node) startReplica(s owner.Assignment) error {
 	if err != nil {
 		return err
 	}
-	if s.Company != 0 {
+	if s.Company != 0 { // a company of the heap, not the directory
 		n.table.Attach(s.Company, pageTableSource{r})
 		n.receipts.Adopt(r) // takes over the tree of receipts that an initial state may have brought
 	}

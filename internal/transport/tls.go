@@ -27,7 +27,7 @@ type TLS struct {
 	Access func(*x509.Certificate) message.Access
 }
 
-// check validates the configuration. s may be nil.
+// check validates the configuration. s may be nil. listens says that the Transport accepts connections, and so needs a Server.
 func (s *TLS) check(listens bool) error {
 	switch {
 	case s == nil:
@@ -44,7 +44,7 @@ func (s *TLS) check(listens bool) error {
 // carry their length, so truncation is detected without the alert.
 type tlsConn struct{ *tls.Conn }
 
-// NetConn returns the socket itself, which hasUnread needs.
+// NetConn returns the socket itself, which hasUnread needs. Both handshakes wrap the socket in a firstBytes, which this removes.
 func (s tlsConn) NetConn() net.Conn { return s.Conn.NetConn().(*firstBytes).Conn }
 
 func (s tlsConn) Close() error { return s.NetConn().Close() }
@@ -55,7 +55,7 @@ func peerCertificate(nc net.Conn) *x509.Certificate {
 }
 
 // serverTLS performs the server's TLS handshake, if TLS is configured. A rejected peer gets the reason in the protocol that it
-// used: a TLS alert or a plaintext refuse frame.
+// used: a TLS alert or a plaintext refuse frame. The result is false if the handshake has failed.
 func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 	if t.cfg.TLS == nil {
 		return nc, true

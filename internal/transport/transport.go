@@ -19,10 +19,11 @@ type Peer struct {
 	Incarnation uint64
 
 	Role Role // the role of the original sender, even if a node relayed the request
-	// Since is the earliest time at which the request can have arrived (TRANSPORT9).
+	// Since is the earliest time at which the request can have arrived (TRANSPORT9). After a stall of this process, a request may
+	// have waited in its socket since before the stall, and so be much older than it seems.
 	Since stall.Moment
-	// Release tells whether the sender's program is from before format 6. It is nil unless the sender is a directly connected client
-	// that has used tables or snapshots.
+	// Release tells whether the sender's program is from before data format 6. It is nil unless the sender is a directly
+	// connected client that has used tables or snapshots.
 	Release *Release
 	// Layouts can find out whether the sender's program is from before format 8, and so lacks register layouts. It is nil unless the
 	// sender is a directly connected client.
@@ -32,7 +33,7 @@ type Peer struct {
 	// Caller is the user for whom the request is sent. It replaces the one that the request states (TRANSPORT17).
 	Caller message.Caller
 
-	seed bool // Address was given to Enter, and need not be the node's own
+	seed bool // Address was given to Enter (fallback.go), so it may be a load balancer's instead of the node's own
 }
 
 // Config configures a Transport.
@@ -347,7 +348,8 @@ func (t *Transport) SetDirectory(d *message.Directory) {
 	t.SetTopology(len(d.Nodes), d.Links())
 }
 
-// Path returns the current route to a node, from the next hop to the node itself. It returns nil if there is no route.
+// Path returns the current route to a node, from the next hop to the node itself. It returns nil if there is no route. A client
+// has no routing table, so its path has only the node, after the one that proxies for it, if any.
 func (t *Transport) Path(to message.NodeID) []message.NodeID {
 	if t.cfg.Self != message.NoNode {
 		return t.routes.Load().path(to)
