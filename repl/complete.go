@@ -286,10 +286,10 @@ func (c *completer) values(t token, cmd *Command, prefix string) []string {
 	case "VALUE": // of the setting in the first argument
 		return settingValues(cmd.Args[0].Text)
 	case "ADDRESS":
-		return c.allocationNames(prefix, true)
+		return c.allocationNames(prefix, true) // names and addresses
 	case "LABEL":
 		if cmd.Verb.Name == "name" && cmd.Args[0].Text == "rm" {
-			return c.allocationNames(prefix, false)
+			return c.allocationNames(prefix, false) // only names
 		}
 		return nil // the user is choosing a new name
 	}
@@ -370,6 +370,7 @@ func hintFor(line string) string {
 	if err != nil || cmd.Verb == nil {
 		return ""
 	}
+	// A tail takes the rest of the line, so no argument can follow it. `w` shows no hint even while its tail is empty.
 	if cmd.HasTail && (cmd.Tail != "" || cmd.Verb.Name == "w") {
 		return ""
 	}

@@ -28,7 +28,8 @@ type token struct {
 	many     bool   // it ends in three dots, as NODE..., and takes one or more arguments; only options can follow
 }
 
-// The forms are a fixed set, and each line of a script consults many of them, so they are parsed once.
+// formTokens and parsedForms cache the results of tokens and parseForm, by the text of the form. The forms are a fixed set, and
+// each line of a script consults many of them.
 var formTokens, parsedForms sync.Map
 
 // cached returns parse(text), which the caller must not modify.
@@ -109,7 +110,7 @@ func looksLike(kind string, w Word) (ok bool) {
 		ok = err == nil
 	case "URL":
 		ok = strings.Contains(w.Text, "://")
-	default:
+	default: // a choice such as on|off matches each of its words
 		ok = strings.Contains(kind, "|") && slices.Contains(strings.Split(kind, "|"), w.Text)
 	}
 	return ok
@@ -141,7 +142,7 @@ func newForm(text string) form {
 
 func (f form) hasTail() bool { return len(f.words) > 0 && f.words[len(f.words)-1].isTail() }
 
-// at returns the token for the positional argument i.
+// at returns the token for the positional argument i, or false if the form takes fewer arguments.
 func (f form) at(i int) (token, bool) {
 	switch n := len(f.words); {
 	case i < n:
@@ -191,7 +192,8 @@ func (f form) expects(args []Word, w Word) (token, bool) {
 	return after, true
 }
 
-// accepts reports whether the positional arguments, with a tail or without, fill the form.
+// accepts reports whether the positional arguments fill the form. tail says whether the command has a tail, which must agree with
+// the form.
 func (f form) accepts(args []Word, tail bool) bool {
 	required := 0
 	for _, t := range f.words {

@@ -106,6 +106,8 @@ func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (
 	if len(lines) < group.MinOps || !s.mayGroup() {
 		return 1, false
 	}
+
+	// Send the requests of the whole group.
 	start := s.Options.now()
 	g := s.collectGroup(lines)
 
@@ -142,7 +144,8 @@ func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (
 	return max(g.length, 1), answers != nil // without answers, the group was not performed and nothing has changed
 }
 
-// answered is the heap for one line of a group. The methods of Answer hide those of Heap, which is embedded more deeply.
+// answered is the heap for one line of a group. It uses the methods that Answer has, and those of the real Heap for the rest. Go
+// selects the method that is embedded least deeply. At the same depth, the names that both have would be ambiguous.
 type answered struct {
 	*group.Answer
 	unanswered

@@ -163,7 +163,8 @@ func endsCommand(s string) bool { return s == "" || s[0] == ';' || s[0] == '#' }
 // endsWord reports whether a word can end just before s.
 func endsWord(s string) bool { return s == "" || strings.ContainsAny(FirstRune(s), Spaces+";") }
 
-// pastedPrompt matches a prompt, of this shell or another, that was copied together with a command.
+// pastedPrompt matches a prompt, of this shell or another, that was copied together with a command. Examples are "dmalloc> ",
+// "dmalloc[2]> ", "$ " and "> ".
 var pastedPrompt = regexp.MustCompile(`^(dmalloc( ?\[?n?[0-9]+!?\]?)?( begun)?>|[$>])([ \t\x{a0}]+|$)`)
 
 // Spaces are the characters that separate words. All but the first two come from pasted text.
@@ -193,7 +194,7 @@ func nextWord(s string) (Word, string, error) {
 	}
 
 	end := closingQuote(s)
-	if closers != "" {
+	if closers != "" { // a typographic quote, inside which nothing is escaped
 		end = open + strings.IndexAny(s[open:], closers)
 	}
 	if end < open { // either search has returned -1
@@ -278,6 +279,7 @@ func (w Word) IsNumber() bool {
 		return false
 	}
 
+	// It may be a size such as 4k, a floating-point number, or an integer in any base. A number that is out of range counts too.
 	if _, err := message.ParseSize(strings.TrimLeft(s, "+-")); err == nil {
 		return true
 	}
@@ -392,6 +394,6 @@ func NoteQuotes(data string, size int) string {
 
 // ParsePosition parses a zero-based position in a document: 2 or @2.
 func ParsePosition(w string) (int, bool) {
-	n, err := strconv.ParseUint(strings.TrimPrefix(w, "@"), 10, 31)
+	n, err := strconv.ParseUint(strings.TrimPrefix(w, "@"), 10, 31) // 31 bits fit into any int
 	return int(n), err == nil
 }

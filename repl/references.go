@@ -22,7 +22,8 @@ const (
 	referenceCount
 )
 
-// references is the state of all references. It is a plain value, so that a copy of the shell has its own.
+// references is the state of all references. Each is usable, unset or in doubt. An unset reference is refused. One that is in
+// doubt has a value, which may be older than the user thinks. This is a plain value, so that a copy of the shell has its own.
 type references struct {
 	lastAddress
 	unset [referenceCount]unsetReason
@@ -68,6 +69,7 @@ func (s *Shell) claimReference(c Command) (settle func(failure error)) {
 	claim := s.claimOf(c)
 	s.claim = claim
 
+	// claim stays as it was at the start. s.claim also records what the command has done since.
 	return func(failure error) {
 		switch {
 		case s.claim.kept: // leave the reference as it is
@@ -89,7 +91,7 @@ func (s *Shell) invalidate(claim referenceClaim, outcome string) {
 	}
 	s.unset[claim.reference] = unsetReason{why: "`" + claim.command + "` " + outcome}
 	if claim.reference == LastAddress {
-		s.chosen = 0
+		s.chosen = 0 // forget the address that the user chose last: see lastAddress
 	}
 }
 

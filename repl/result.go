@@ -38,7 +38,7 @@ type Result struct {
 	PrintedJSON bool                             // it has also printed its own JSON objects
 	Failure     *message.Error                   // the result is printed, but the command counts as failed
 
-	line int // of the script, for Failure
+	line int // the number of the script's line, which is reported with Failure; 0 if there is none
 }
 
 // shownText returns Text, escaped for a terminal (REPL4).
@@ -46,7 +46,7 @@ func (r Result) shownText() string {
 	if r.Styled {
 		return r.Text
 	}
-	return format.Escape(r.Text, true)
+	return format.Escape(r.Text, true) // keeps newlines and tabs
 }
 
 // shownCell returns a cell as a table shows it. A term, log index, version or revision combines a generation and a number in one
@@ -135,7 +135,7 @@ func failureOf(e *message.Error, line int) failure {
 
 // WriteErrorJSON prints the one line of a command that failed (REPL1).
 func WriteErrorJSON(w io.Writer, cmd string, e *message.Error, took time.Duration) error {
-	return writeErrorJSON(w, cmd, e, 0, took)
+	return writeErrorJSON(w, cmd, e, 0, took) // 0 omits the line number
 }
 
 func writeErrorJSON(w io.Writer, cmd string, e *message.Error, line int, took time.Duration) error {

@@ -192,7 +192,7 @@ func (t *terminal) Ask(question string) (string, error) {
 	return line, err
 }
 
-// leave finishes the line on the screen, with ^C or exit if that ended it.
+// leave finishes the line on the screen. It appends "^C" after Ctrl-C, and "exit" if the user has ended the input.
 func (t *terminal) leave(line string, why error) {
 	end := ""
 	switch {
@@ -275,7 +275,7 @@ func (t *terminal) drop(typeAhead []byte) {
 	t.pasted = nil
 }
 
-// lend restores the terminal's original mode for another program.
+// lend restores the terminal's original mode for another program. The caller calls back when that program has ended.
 func (t *terminal) lend() (back func()) {
 	t.modes.setCurrent(nil) // signals must not change the mode while the terminal is lent
 	_ = t.modes.restore()   // a closed terminal also ends the input

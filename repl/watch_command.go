@@ -102,7 +102,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 		return Result{}, err
 	case s.Watching:
 		return Result{}, message.Errorf(message.InvalidArgument, "watch cannot be nested")
-	case w.times == 0 && s.interrupts == nil:
+	case w.times == 0 && s.interrupts == nil: // interrupts is nil in a script
 		return Result{}, c.Usage("watch requires --times in a script, where Ctrl-C cannot stop it")
 	}
 
@@ -127,7 +127,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 		s.Console.StopPaging()
 	}
 
-	declined := s.declinedSince()
+	declined := s.declinedSince() // reports whether a run has needed a confirmation, which inner.Ask declines
 	for n := 1; ; n++ {
 		round(c.Ctx, w.line)
 		done := n == w.times || inner.finished(c.Ctx) || declined()
@@ -165,6 +165,7 @@ type watchScreen struct {
 // round runs the command once into a buffer, and redraws the screen with its output.
 func (d *watchScreen) round(ctx context.Context, line string) {
 	var answer bytes.Buffer
+	// The buffer has no terminal behind it, so its console takes the width and the colors of the real one.
 	con := newConsole(&answer, &answer, nil, nil)
 	con.outIsTerminal = true // so that messages follow their result
 	con.Width = d.sh.Console.Width

@@ -131,7 +131,7 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	begin := s.Now()
-	defer showWork(s, c, "removing node "+id.String())()
+	defer showWork(s, c, "removing node "+id.String())() // shows the nodes' progress from now until the command returns
 	lastStep := ""
 	reportNewStep := func(text string) {
 		if text != lastStep {
@@ -193,12 +193,12 @@ func afterJoin(d *message.Directory, id message.NodeID) string {
 	if d != nil && !d.Settings.Learn {
 		return "; companies are moving to it"
 	}
-	if d == nil || d.Node(id) == nil || len(d.Companies) != 2 {
+	if d == nil || d.Node(id) == nil || len(d.Companies) != 2 { // 2 means only the directory and company 1
 		return "; run `companies` to see what it owns"
 	}
 
 	owners := ring.Wanted(d, 1)
-	if ring.CompanyFactor(d) >= len(d.Present()) {
+	if ring.CompanyFactor(d) >= len(d.Present()) { // every node is to be an owner, including the new one
 		return fmt.Sprintf("\ncompany 1 is growing to %s; run `raft` to watch", groupSize(owners))
 	}
 	limit := "as --replicas specifies"
@@ -232,6 +232,7 @@ func whileAvailable(s *repl.Shell, c *repl.Call, id message.NodeID, change func(
 // wipeNode revives a node with an empty disk. It keeps waiting until the launcher has either refused the wipe or begun it, so that
 // a disk is never wiped after the command has reported a failure.
 func wipeNode(s *repl.Shell, c *repl.Call, id message.NodeID) error {
+	// WhileAvailable may give up because of what the status shows, so the status is hidden from it until the node has restarted.
 	hasRestarted := func(n health.Node) bool {
 		return n.ID == id && (n.State == "starting" || n.Answers)
 	}

@@ -267,7 +267,7 @@ func setEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		return client.DocumentChange{
 			Kind:  client.DocumentModify,
-			Was:   was.Sig,
+			Was:   was.Sig, // Sig is new after each change of the entry, so a concurrent change is detected
 			Entry: client.DocumentEntry{ID: was.ID, Body: e.Body},
 		}, nil
 	})
@@ -341,7 +341,7 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 	}
 
 	size := plural.Count(len(d.Entries), "entry")
-	undo := "doc w " + repl.QuoteWord(name) + " " + string(format.EscapeJSON(d.AppendJSON(nil, false)))
+	undo := "doc w " + repl.QuoteWord(name) + " " + string(format.EscapeJSON(d.AppendJSON(nil, false))) // without positions
 	if len(undo) > maxUndoLine {
 		if err := s.Confirm(c, "This will remove "+name+" ("+size+")."); err != nil {
 			return repl.Result{}, err
@@ -469,6 +469,7 @@ func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // documentFile formats a document as JSON for editing, with one line for each entry.
 func documentFile(d *client.Document) []byte {
 	// Keep the JSON up to the list of entries. The marker cannot occur inside a string, where quotes are escaped.
+	// Copy omits the record of pending changes, and false omits the positions of the entries.
 	const list = `"entries":[`
 	b, _, _ := bytes.Cut(d.Copy().AppendJSON(nil, false), []byte(list))
 	b = append(b, list...)
@@ -566,6 +567,7 @@ func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
+// quotedID is QuoteWord, except that an empty ID stays empty, so that the suggested command has no FROM.
 func quotedID(id string) string {
 	if id == "" {
 		return ""

@@ -20,6 +20,7 @@ const (
 	maxColumns     = 8   // limits the fields that are shown as columns
 	maxWalked      = 256 // limits the documents that one `doc walk` prints
 
+	// randomIDAlphabet has the characters of a generated ID. shortIDs recognizes such an ID by them and by its length.
 	randomIDAlphabet = "abcdefghijklmnopqrstuvwxyz234567"
 )
 
@@ -149,7 +150,7 @@ func showDocument(s *repl.Shell, d *client.Document) (string, error) {
 	rightAligned := []bool{true} // only the first column
 	err := format.WriteTable(&b, columns, rows, rightAligned, s.Console.Width(), func(column, cell string) string {
 		switch {
-		case !s.Console.Colors():
+		case !s.Console.Colors(): // the cell stays as it is
 		case column == "": // the header
 			return format.Bold + cell + format.Reset
 		case column == "at" || column == "id":

@@ -130,7 +130,7 @@ func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Ans
 	}
 
 	accessesMemory := slices.ContainsFunc(ops, func(op Op) bool { return op.Table == "" })
-	if accessesMemory { // GROUP3
+	if accessesMemory { // a transaction would revoke a write lease, whereas a single request goes to its holder (GROUP3)
 		leased, err := r.hasWriteLease(ctx, timeout/leaseTimeoutDivisor)
 		if leased || err != nil {
 			return nil, err

@@ -169,7 +169,7 @@ func resolveKey(ctx context.Context, s *repl.Shell, c *repl.Call) (string, error
 		return key, nil
 	}
 
-	// The first two keys from the prefix on show whether it is unique.
+	// Keys are listed in order, so the first two at or after the prefix show whether it is unique.
 	rows, _, err := s.Heap.TableScan(ctx, name, client.TableQuery{From: key, Limit: 2})
 	switch {
 	case err != nil:
@@ -378,7 +378,7 @@ func listTables(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for _, t := range all {
 		r.Rows = append(r.Rows, []string{t.Name, t.Key, string(t.Types[len(t.Types)-1])})
 	}
-	keyed.AddPlacement(s, c, &r, all) // the same as columns, if it is unusual
+	keyed.AddPlacement(s, c, &r, all) // adds columns for the placement, if it is unusual
 	return r, nil
 }
 

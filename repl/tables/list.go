@@ -80,7 +80,7 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // keyTable lays out the rows of a listing. values says that --values was given. Optional columns come last, so that existing
 // scripts keep working. Table output has a column for the time left if any key has a TTL. In other formats, the columns must not
-// depend on the data, so that one appears exactly if --values was given.
+// depend on the data, so they have the time left if and only if --values was given.
 func keyTable(s *repl.Shell, rows []client.TableRow, values bool) repl.Result {
 	r := repl.Result{
 		Columns: []string{"key", "version", "size"},

@@ -42,7 +42,7 @@ func signOf(m picture.Mark) span {
 const (
 	barWidth    = 20  // width of the usage bar
 	spaceCells  = 512 // maximum width of an address space map
-	matrixShare = 3   // the fifths of the screen's width that the gaps and prefixes of the node columns may take
+	matrixShare = 3   // in fifths of the screen's width; limits the columns for nodes, as explained in matrix
 )
 
 // companyTable draws one row per company, in at most room lines. A room of 0 means no limit. ownTab says that the table is on the

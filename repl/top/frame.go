@@ -155,11 +155,13 @@ func (f *frame) header() {
 	prefix := []span{{" ", plain}, {state, banners[f.State.State]}, {"  ", plain}}
 	prefixWidth := len(state) + 3                                        // with the three spaces around the state
 	verdict := strings.TrimPrefix(f.Verdict, string(f.State.State)+": ") // the prefix already shows the state
-	if f.Partial != "" {                                                 // says whose view this is, if unreachable nodes may still be serving companies
+
+	// Partial says whose view this is. It is set if unreachable nodes may still be serving companies.
+	if f.Partial != "" {
 		verdict = f.Partial + "; " + verdict
 	}
 
-	if f.width == 0 {
+	if f.width == 0 { // the width is unlimited, so nothing is wrapped
 		f.add(append(prefix, span{verdict, plain})...)
 		f.add(span{" " + load, plain})
 		return

@@ -28,7 +28,7 @@ type model struct {
 	run   func(line string) // starts a shell command, which sends a message when it finishes
 	clock func() time.Time
 	jobs  bool // the parent shell has job control, so it can continue the program after Ctrl-Z
-	view  View // what the user has selected; see seen for the fields that change with time
+	view  View // what the user has selected; the method seen fills in the fields that change with time
 
 	history     history
 	now         picture.State // the newest state
@@ -122,8 +122,8 @@ func (m *model) frame() string {
 // events.
 func (m *model) seen() *frame {
 	v := m.view
-	// States have the cluster's time, which may differ from this machine's. So add the time since the newest one arrived to its
-	// own.
+	// States have the cluster's time, which may differ from this machine's. The current time is therefore that of the newest
+	// state, plus the time that has passed here since it arrived.
 	v.NowMS = m.now.AtMS + max(m.clock().Sub(m.received).Milliseconds(), 0)
 	if m.at != present { // a rewound view shows everything as of the time of its state
 		v.PastMS = max(v.NowMS-m.shown.AtMS, 1) // never 0, which would mean live

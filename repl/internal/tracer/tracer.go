@@ -182,7 +182,7 @@ func (t *Tracer) admit(n int) int {
 	return max(0, min(n, space))
 }
 
-// ElectionTimeout returns the shortest time after which a follower of this cluster suspects its leader.
+// ElectionTimeout returns the shortest time after which a Raft follower in this cluster suspects its leader.
 func (t *Tracer) ElectionTimeout() time.Duration { return t.directory.Settings.ElectionTimeout() }
 
 // settle polls until the command's effects have ended, or ctx does, and returns the trace. An effect is a new step in the trace.
@@ -244,6 +244,7 @@ func (t *Tracer) Finish(ctx context.Context, quiet time.Duration) trace.Trace {
 
 // build merges the events collected so far into a trace.
 func (t *Tracer) build() trace.Trace {
+	// A lane has the events of one node, or of the shell. Their times count from the beginning of the command.
 	t.mu.Lock()
 	lanes := []trace.Lane{{Node: trace.Shell, Events: shifted(t.shell, -t.beginUS, 0)}}
 	t.mu.Unlock()
