@@ -59,8 +59,8 @@ type replicaLog struct {
 	// previous file, both must be saved again in the new one.
 	last  uint64   // index of the last entry that this process appended
 	state pb.State // the last Raft state (term, vote and commit index) that this process saved
-	// lastIsSpare says that the last entry may be saved again in that way: it is in the previous file, and is not the only entry
-	// there. rotate sets it, and the next append clears it.
+	// lastIsSpare says that RemoveEntriesTo may save the last entry again. That is so if the entry is in the previous file, and is
+	// not the only entry there. rotate sets the flag, and the next append clears it.
 	lastIsSpare bool
 }
 
@@ -150,7 +150,8 @@ func (l *rotatingLog) open(r *replicaLog) (err error) {
 	return err
 }
 
-// rotate makes the next record start a new file. It leaves a file without entries open, because tan never deletes such a file.
+// rotate makes the next record start a new file. It does nothing if the newest file has no entries, because tan would never
+// delete such a file. r.mu is held.
 func (l *rotatingLog) rotate(r *replicaLog) error {
 	if r.first == 0 {
 		return nil
@@ -215,8 +216,10 @@ func (l *rotatingLog) SaveRaftState(updates []pb.Update, _ uint64) error {
 
 func hasEntries(u pb.Update) bool { return len(u.EntriesToSave) > 0 }
 
-// SaveSnapshots records each snapshot at the start of a new file. It does not rotate for a large state: tan's files are small in
-// comparison, and reopening a long log would delay writes. On a slow disk, so would the dozen syncs of a rotation.
+// SaveSnapshots records each snapshot at the start of a new file. It skips the rotation in two cases:
+//
+//   - The state is large. tan's files are then small in comparison, and reopening a long log would delay writes.
+//   - The disk is slow. The dozen syncs of a rotation would then delay writes.
 func (l *rotatingLog) SaveSnapshots(updates []pb.Update) error {
 	for i, u := range updates {
 		err := l.with(u.ShardID, u.ReplicaID, func(r *replicaLog) error {

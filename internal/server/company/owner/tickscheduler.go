@@ -86,8 +86,9 @@ func newTickScheduler(h *Host) *tickScheduler {
 	}
 }
 
-// now converts a time from coalesce.Now, the process's monotonic clock, to the clock of package quiesce. That clock skips the
-// time by which a step is far overdue, because a stalled process cannot tell whether its peers were silent. p.mu is held.
+// now converts a time from coalesce.Now, the process's monotonic clock, to the clock of package quiesce. Between two steps, that
+// clock advances by at most one idle step and one tick. A longer gap means that the process has stalled. The rest of the gap is
+// not counted, because a stalled process cannot tell whether its peers were silent. p.mu is held.
 func (p *tickScheduler) now(at time.Duration) time.Duration {
 	return p.clock + min(at-p.lastStep, p.times.IdleStep()+p.times.Tick)
 }
@@ -131,7 +132,7 @@ func (p *tickScheduler) step() time.Duration {
 	p.allIdle = true
 	for id := range p.h.replicas {
 		r := p.h.replicas[id].Load()
-		if r == nil || r.Held() {
+		if r == nil || r.Held() { // `raft hold` stops the replica's timers
 			continue
 		}
 
@@ -182,8 +183,8 @@ func (p *tickScheduler) electionTimeout(l *leadership, now time.Duration) time.D
 	return timeout
 }
 
-// appendTicks appends messages for the last n ticks that package quiesce has granted the replica, oldest first. Ticks returns the
-// number of the newest. The tick scheduler's mu is held.
+// appendTicks appends messages for the last n ticks that package quiesce has granted the replica, oldest first. Ticks are
+// numbered consecutively, and r.ticking.Ticks returns the number of the newest. The tick scheduler's mu is held.
 func (r *Replica) appendTicks(to []pb.Message, n int) []pb.Message {
 	for i := n - 1; i >= 0 && !r.Held(); i-- {
 		to = append(to, r.tickMessage(r.ticking.Ticks()-uint64(i)))
@@ -202,6 +203,7 @@ func (p *tickScheduler) deliverLocal(msgs []pb.Message) {
 	if len(msgs) == 0 || t == nil {
 		return
 	}
+	// enter fails once the transport is closing. If it succeeds, it has read-locked t.gate.
 	if !t.enter() {
 		return
 	}
@@ -209,7 +211,8 @@ func (p *tickScheduler) deliverLocal(msgs []pb.Message) {
 	t.messages(t.newBatch(msgs))
 }
 
-// send sends messages directly to another node, bypassing Dragonboat.
+// send sends messages directly to another node, bypassing Dragonboat. It omits those of a company that is under `raft hold`, and
+// sends nothing once this node's disk has failed.
 func (p *tickScheduler) send(to nodeAddr, msgs []pb.Message) {
 	t := p.transport.Load()
 	msgs = p.h.withoutHeld(msgs)
@@ -267,7 +270,7 @@ func (r *Replica) endRequest(heavy bool) {
 	r.ticking.End(heavy)
 }
 
-// keepActive keeps the replica active for a while, as a finished request does.
+// keepActive keeps the replica active for a while, as a finished request does that was not heavy.
 func (r *Replica) keepActive() {
 	r.beginRequest()
 	r.endRequest(false)

@@ -42,12 +42,14 @@ type Config struct {
 	Full func(error)
 }
 
-// File is the scratch file from which a node's companies allocate pages. It is divided into blocks, each in one of three states:
+// File is the scratch file from which a node's companies allocate pages. It is divided into blocks of blockPages pages, which are
+// unrelated to the blocks and holes of the heap. Each block is in one of three states:
 //
 //	hole ──grow──▶ empty ──Take──▶ in use
 //	     ◀─shrink─       ◀──Give──
 //
-// An empty block has disk space, but no allocated page. A hole has a freeCount of 0, so that nothing is allocated from it.
+// An empty block has disk space, but no allocated page. A hole has no disk space. Its freeCount is 0, so that nothing is
+// allocated from it.
 //
 // The stacks listed and spares are only hints. A block stays in them when its state changes, so whoever pops one checks it again.
 type File struct {
@@ -129,7 +131,7 @@ func InMemory(dir string) bool { return platform.MemoryFileSystem(dir) != "" }
 // CopyOnWrite reports whether the file system needs new space for every overwrite. A full disk then ends the process.
 func (f *File) CopyOnWrite() bool { return f.copyOnWrite }
 
-// Arena allocates the pages of one company.
+// Arena allocates the pages of one company. It takes them from one block until that is full.
 type Arena struct {
 	f  *File
 	at int // the block of the last allocation; -1 before the first

@@ -64,8 +64,8 @@ func (t *Table) step(
 		t.db = db
 	}
 
-	// Bring the tables that the query mentions up to date. The four names here all depend on the extents, which may take many
-	// steps.
+	// Bring the tables that the query mentions up to date. The four tables named here are all derived from the extents. Loading
+	// those may take many steps, so the other tables are refreshed only in the last one.
 	lower := strings.ToLower(query)
 	extents := mentions(lower, "extents", "spans", "allocations", "blocks")
 	done = true
@@ -205,7 +205,7 @@ func scan(rows *sql.Rows, n int) ([]any, int, error) {
 	size := 0
 	for i := range row {
 		row[i] = jsonValue(row[i])
-		size += 16
+		size += 16 // a rough size for any value, to which a string adds its length
 		if s, ok := row[i].(string); ok {
 			size += len(s)
 		}

@@ -258,7 +258,8 @@ func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []m
 	}
 }
 
-// SetDirectory sets the directory, which lists the nodes and each company's owners. The caller must not modify d afterward.
+// SetDirectory sets the directory, which lists the nodes and each company's owners. The caller must not modify d afterward. A nil
+// d is ignored.
 func (t *Table) SetDirectory(d *message.Directory) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -277,7 +278,7 @@ func (t *Table) Log(company message.CompanyID, all bool, count int) []message.Lo
 	var lines []line
 	for id, c := range t.companies {
 		if all || id == company {
-			lines = append(lines, c.log.after(0, count)...)
+			lines = append(lines, c.log.after(0, count)...) // the company's newest count lines
 		}
 	}
 

@@ -169,7 +169,8 @@ func (c *checker) checkDirectory(dir string) error {
 	return nil
 }
 
-// checkReplicas cross-checks the directories of each replica, to detect missing files (TANLOG4).
+// checkReplicas cross-checks the directories of each replica, to detect missing files (TANLOG4). It skips the replicas that are
+// being deleted, because their files disappear one by one.
 func (c *checker) checkReplicas() error {
 	for _, k := range c.order {
 		r := c.replicas[k]

@@ -17,11 +17,12 @@ import (
 // damage (TANLOG3). The functions below it return a torn tail as a description (a string that is not empty), and damage as a
 // *corruption error:
 //
-//	a complete chunk that is invalid              damage (scanChunk)
-//	a header of zeros                             torn if only zeros follow (checkZeroTail)
-//	a chunk that extends past the end of the file torn, unless its header seems to be damaged (checkTruncatedChunk)
+//	a complete chunk that is invalid               damage (scanChunk)
+//	a header of zeros                              torn if only zeros follow (checkZeroTail)
+//	a chunk that extends past the end of the file  torn, unless its header seems to be damaged (checkTruncatedChunk)
 //
-// In a file with preallocated space, scan lets checkPreallocatedTail overrule either verdict.
+// In a file with preallocated space, scan lets checkPreallocatedTail overrule either verdict. Error messages call a chunk a
+// "record fragment".
 
 const (
 	blockSize  = 32 << 10

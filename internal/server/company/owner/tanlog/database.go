@@ -156,7 +156,7 @@ func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *rep
 			}
 		}
 
-		mayBeTorn := !indexed // TANLOG2
+		mayBeTorn := !indexed // a file gets its index only after it has been written completely (TANLOG2)
 		records, err := c.checkLogFile(dir, n, mayBeTorn, refs.take(n))
 		if err != nil {
 			return err
@@ -174,7 +174,8 @@ func (c *checker) checkLogFile(dir string, n uint64, mayBeTorn bool, refs []reco
 	records := false
 	t, err := c.scanFile(path, false, func(begin, _ int64, _ []byte) error {
 		records = true
-		// Records and refs are both in ascending order. Consume the refs that point at this record; one before it points at none.
+		// Records and refs are both in ascending order. Remove the refs that point at this record. A ref with a lower offset has
+		// matched no earlier record either, so it points into the middle of one.
 		for len(refs) > 0 && refs[0].offset == begin {
 			refs = refs[1:]
 		}

@@ -103,8 +103,8 @@ func (r *indexReader) readRecord(begin int64, data []byte) error {
 	return nil
 }
 
-// readEntries reads a record that lists index entries: their number, the entries, and one more number. Only the entriesPart may
-// have more than one. part says which of a replica's records this is.
+// readEntries reads a record that lists index entries: their count, the entries, and the compaction index. part says which of a
+// replica's records this is. Only the entriesPart may list more than one entry.
 func (r *indexReader) readEntries(begin int64, part uint64, d decoder) error {
 	count, ok := d.uvarint()
 	tooMany := part != entriesPart && count > 1

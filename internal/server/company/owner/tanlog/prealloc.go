@@ -35,8 +35,8 @@ func sectorEnd(at int64) int64 { return at/diskSector*diskSector + diskSector }
 // fillByte returns the byte that preallocated space has at a file offset.
 func fillByte(at int64) byte { return fillPattern[at%int64(len(fillPattern))] }
 
-// maxCommitRecordBytes is how many bytes of unsynced records may precede an entry in the same write. Such a record only advances
-// the commit index, and has about 35 bytes.
+// A record that only advances the commit index has about 35 bytes, and is not synced. It may therefore reach the disk in the same
+// write as the next entry. maxCommitRecordBytes is how many bytes of such records may precede that entry.
 const maxCommitRecordBytes = 256
 
 // checkPreallocatedTail examines the bytes after the last complete record, which ends at end. ok is true if they are untouched

@@ -90,7 +90,7 @@ func (c *checker) checkSnapshotFile(path string) error {
 
 // checkSnapshot verifies the header, blocks and trailer of a snapshot file of the given size.
 func checkSnapshot(r io.Reader, size int64) error {
-	blocks := size - snapshotHeaderSize - snapshotTrailerSize
+	blocks := size - snapshotHeaderSize - snapshotTrailerSize // the bytes of all blocks, with their checksums
 	if blocks < 0 {
 		return corruptionf(size, "the file is too short for a snapshot header and trailer")
 	}
@@ -233,7 +233,8 @@ func (d *decoder) protobufField() (tag, n uint64, content []byte, ok bool) {
 	return 0, 0, nil, false
 }
 
-// checkFlagFile verifies a file that begins with a digest of its remaining content.
+// checkFlagFile verifies a flag file, one of Dragonboat's small metadata files. It begins with a digest of its remaining content,
+// which is the last digestSize bytes of the MD5 hash.
 func (c *checker) checkFlagFile(path string) error {
 	f, _, err := c.open(path)
 	if err != nil {
