@@ -22,7 +22,7 @@ import (
 // bypassing change gets a version above that range, so the cache must afterward reserve a new one. It has four states:
 //
 //	state    test       a request that memory could serve       the state ends when
-//	unused   term == 0  sets term, if this node leads           that happens; the cache is then closed
+//	unused   term == 0  sets term, if this node leads           term is set; the cache is then closed
 //	closed   !ready()   is queued, and starts a PAGEOUT         the PAGEOUT has reserved versions; the cache is then open
 //	open     ready()    is served                               a change bypasses the cache, or SuspendCache pauses it
 //	paused   paused()   is queued                               that change or suspension is over; the cache is then closed
@@ -261,8 +261,8 @@ func (c *cache) confirmLeadership(q *request) {
 	})
 }
 
-// bypass sends q to the log, or reads from the replica, after the dirty documents are written back (DOCUMENTS1). A read
-// does not block other requests.
+// bypass sends q to the log, or reads from the replica, after the dirty documents are written back. A change pauses the cache
+// until it has finished (DOCUMENTS1), but a read does not.
 func (c *cache) bypass(q *request) {
 	if !q.m.Op.Logged() { // a read
 		c.afterFlush(func() { c.s.cfg.Lessor.Do(c.r, q.m, q.reply) })
@@ -345,7 +345,7 @@ func (c *cache) tick() time.Duration {
 	c.mu.Lock()
 	defer c.unlock()
 	now := time.Now()
-	if c.term == 0 {
+	if c.term == 0 { // the cache is unused, so nothing is due
 		return time.Minute
 	}
 	if _, term, _ := c.r.Leader(); !c.r.Leads() || term != c.term {

@@ -65,7 +65,8 @@ type feed struct {
 	changed    chan struct{} // closed by the next change; nil while nobody waits
 	closed     bool          // the feed was replaced or removed
 
-	valuesWanted map[string]time.Time // by table: when a KeyFeed, a poll that wants the new values too, last asked for it
+	// A KeyFeed is a poll that wants the new values of the keys too. valuesWanted says, by table, when the last such poll arrived.
+	valuesWanted map[string]time.Time
 
 	// renewals is used only in a feed of live documents. It has encoded rows with the version that each document had when this
 	// leader took over. They let a watcher of the previous leader find out which of its documents are still current.
@@ -128,7 +129,7 @@ func (s *feedTable) subscribe(r *owner.Replica) *feed {
 		f = s.get(r.ID) // another poll may have started it meanwhile
 		if f == nil || f.generation != r.Generation {
 			f = &feed{generation: r.Generation, limits: s.limits}
-			f.mu.Lock() // until begin is set
+			f.mu.Lock() // keeps recordEntry and other polls out until begin is set
 			defer f.mu.Unlock()
 			s.replace(r.ID, f)
 
@@ -180,6 +181,7 @@ func (s *feedTable) applied(id message.CompanyID, a *company.Applied) {
 	}
 }
 
+// recordEntry appends the key changes of an applied log entry, and wakes the waiting polls.
 func (f *feed) recordEntry(a *company.Applied) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -243,9 +245,9 @@ func (f *feed) recordLive(r *message.FeedRow) {
 	f.notify()
 }
 
-// restart empties a feed of live documents when the cache opens, and makes it begin at the version clock. renewed holds the
-// renewals: rows with the version that each document had when this leader took over, which are all that is known of earlier
-// changes.
+// restart empties a feed of live documents when the cache opens. The feed then begins at clock, the latest version issued.
+// renewed holds the renewals: rows with the version that each document had when this leader took over. They are all that is
+// known of earlier changes.
 func (f *feed) restart(clock uint64, renewed []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

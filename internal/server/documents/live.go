@@ -142,8 +142,8 @@ func (s *Service) dirtyRows(id message.CompanyID) map[string]message.Row {
 	return c.set.Unwritten()
 }
 
-// idle reports whether no namespace is live and no cache was used since the node started. Requests then take the
-// ordinary path.
+// idle reports whether no namespace is live and no cache was used since the node started. Requests then take the ordinary path.
+// The second condition matters because a cache may still hold documents of a namespace that is no longer live.
 func (s *Service) idle() bool { return s.liveIDs() == nil && !s.used.Load() }
 
 // touchesLive reports whether any item has a key of a live namespace.
@@ -207,7 +207,8 @@ func (s *Service) Change(m *message.Message, reply service.Reply) {
 	s.cacheFor(r).serve(q)
 }
 
-// Batch serves BATCH and GATHER, which bypass the cache. It therefore refuses keys of a live namespace.
+// Batch serves BATCH and GATHER. They always take the ordinary path, which does not see the cache, so Batch refuses keys of a
+// live namespace.
 func (s *Service) Batch(m *message.Message, reply service.Reply) {
 	hasKeys := m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET) // Value is the operation of the batch's elements
 	if !s.idle() && hasKeys {

@@ -16,7 +16,7 @@ import (
 
 // FEED is a long poll. The watcher sends a cursor, which is its position in the company's changes. The node replies with the
 // changes after that cursor as soon as there are any, together with the next cursor. The cursor is lost if the node no longer
-// those changes. The reply then has Gap set, and the watcher must read its keys again.
+// has those changes. The reply then has Gap set, and the watcher must read its keys again.
 //
 // A company has two feeds, so this file serves a poll in two ways:
 //
@@ -153,7 +153,8 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 		}
 	}
 
-	// The wait is over without a change. AwaitFresh waits for the majority's confirmation, and may bring changes to light.
+	// The wait is over without a change. AwaitFresh waits until a majority confirms that this replica is up to date. The replica
+	// may apply further entries meanwhile, so the feed is checked once more.
 	ctx, cancel := wait.Within(q.host.Context(), confirmTimeout)
 	defer cancel()
 	if err := q.r.AwaitFresh(ctx); err != nil {
@@ -164,7 +165,7 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 	if a, _ := q.try(); a != nil {
 		return a
 	}
-	// Nothing has changed. The replica is now up to date, so it is behind the cursor only if the cluster has been rolled back,
+	// Nothing has changed. The replica is now up to date, so it lags the cursor only if the cluster has been rolled back,
 	// and the cursor is then lost.
 	applied := q.r.Status().Applied
 	return q.response(nil, min(q.cursor, applied), applied < q.cursor)

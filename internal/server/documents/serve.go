@@ -95,7 +95,7 @@ func (c *cache) serveChange(q *request) bool {
 	firstOutcome, repeated := c.set.Answered(q.m, x.Key)
 	if !repeated {
 		service.View(c.r, func(log *company.Company) { repeated = log.Answered(q.m) })
-		if repeated { // the log deduplicates the requests that it has answered
+		if repeated { // the company has stored the first reply, and returns it again
 			return false
 		}
 	}
@@ -128,13 +128,13 @@ func (c *cache) serveChange(q *request) bool {
 	row := c.set.Accept(&step)
 	if row != nil {
 		c.feed.recordLive(row)
-		if c.set.Left() < versionBatch/4 { // Left is the number of reserved versions that are unused
+		if c.set.Left() < versionBatch/4 { // few of the reserved versions are left, so reserve more before they run out
 			c.startWriteBack()
 		}
 	}
 	if c.flushAt.IsZero() && c.set.Dirty() { // the first dirty document starts the write-back timer
 		c.flushAt = time.Now().Add(writeBackInterval)
-		c.s.kick()
+		c.s.kick() // wakes the goroutine that runs the timers, so that it sees the new deadline
 	}
 	c.respond(q, step.Answer)
 	return true

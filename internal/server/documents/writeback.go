@@ -19,6 +19,8 @@ import (
 //
 // startWriteBack builds and proposes the PAGEOUT, and finishWriteBack handles its reply. A PAGEOUT is "opening" if the cache is
 // closed or has a namespace to renew. The cache then serves nothing until the reply. All methods here require c.mu.
+//
+// retryAt and flushAt are deadlines for cache.tick. c.s.kick wakes the goroutine that calls tick, so that it sees a new deadline.
 
 // flushWaiter waits until everything that was dirty at mark is in the log.
 type flushWaiter struct {
@@ -78,8 +80,8 @@ func (c *cache) startWriteBack() {
 	if sent == 0 && q.Reserve == 0 {
 		return
 	}
-	// Written tells the company up to which version it has all changes once it has applied this entry. If this leader fails, only
-	// higher versions count as lost. It is the latest version issued (Clock) if the entry has all dirty documents, and else 0.
+	// Once the company has applied this entry, it has all changes up to the version Written. If this leader fails, only higher
+	// versions count as lost. Written is the latest version issued (Clock) if the entry has all dirty documents, and otherwise 0.
 	q.Written = c.set.Written()
 	opening := !c.open || len(renew) > 0
 	// If the entry has all dirty documents and is opening, no change follows it until the reply. So no version at all is lost.
@@ -175,8 +177,8 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 // releaseFlushWaiters runs the waiters whose documents are now in the log. again says that some rows of the last write-back must
 // be sent once more.
 func (c *cache) releaseFlushWaiters(again bool) {
-	// WriteBackDone has queued the documents again that are still dirty. Extend moves a waiter's mark past them, if they may
-	// still have changes from before that mark.
+	// Some documents may still be dirty, and WriteBackDone has queued them for the next write-back. If they may have changes from
+	// before a waiter's mark, Extend moves the mark past them, so that the waiter waits for them too.
 	for i := range c.flushWaiters {
 		c.set.Extend(&c.flushWaiters[i].mark, again)
 	}

@@ -233,8 +233,8 @@ func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Me
 // handleResponse passes the replica's response a on, or makes the request m wait for what blocks it. since is when m arrived. The
 // status Leased means that a lease or a mapping is in the way.
 //
-// A request with a token comes from a lease holder, and waits only for a mapping, not for another lease. MAP is an exception,
-// because its token names a mapping.
+// A request with a token comes from a lease holder. It waits for a mapping, but if another lease blocks it, it gets the refusal
+// at once. MAP is an exception, because its token names a mapping and not a lease.
 func (s *Lessor) handleResponse(
 	r *owner.Replica,
 	m *message.Message,
@@ -298,7 +298,7 @@ func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply 
 		arrived:  s.cfg.Stall.Now(),
 	}
 	w.refusal = m.Answer(message.Leased, "other requests are waiting for the page at "+m.Address.String()+"; nothing was changed; try again")
-	ticket, _, ok := t.queue.Enter(first, pages, exclusive) // ok is false if the queue is full; the LEASE then proceeds
+	ticket, _, ok := t.queue.Enter(first, pages, exclusive) // ok is false if the queue is full; the LEASE then does not wait
 	w.ticket = ticket
 	if ok {
 		t.waiting = append(t.waiting, w)
@@ -307,7 +307,8 @@ func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply 
 	return ok
 }
 
-// requestedPages returns the pages that a request touches, and whether it needs exclusive access.
+// requestedPages returns the pages that request m touches with size bytes at address a, and whether it needs exclusive access.
+// Pages are numbered from the start of the company's address range.
 func requestedPages(m *message.Message, a message.Addr, size uint64) (first, pages uint64, exclusive bool) {
 	id, ok := a.Company()
 	if !ok {

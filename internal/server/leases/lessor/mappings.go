@@ -24,7 +24,8 @@ import (
 //	response  has the mapping if its epoch has changed, and the recalls: the units that waiting requests need (recall.go)
 //
 // Two numbers tell whether a member is up to date. The epoch is replicated, and covers the members. The version is known only to
-// this leader, and covers the recalls. A poll that names the current value of both is held for longPollTimeout.
+// this leader, and covers the recalls. In messages, the version is the field Turn. A poll that names the current value of both
+// numbers is held for longPollTimeout.
 //
 // The handlers only queue their requests and wake the loop. The loop does all the work in stepCompany: it reads the mappings from
 // the replica, expires silent members, frees the heaps of ended programs, advances the waiting requests, and answers the polls.
@@ -322,8 +323,8 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 }
 
 // awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine. Such a heap is recognized by
-// its field Unlinked, which names the program that has unlinked a mapping, and here starts with ArenaPrefix. Awaited lists the
-// members whose lease has expired.
+// its field Unlinked. That field says who has unlinked the mapping, and for such a heap it starts with ArenaPrefix. Awaited lists
+// the members whose lease has expired.
 func awaitsRanks(m *message.Mapping) bool {
 	return len(m.Awaited) > 0 && strings.HasPrefix(m.Unlinked, message.ArenaPrefix)
 }

@@ -102,7 +102,7 @@ func (s *mappingManager) updateRecalls(t *companyMappings) {
 // advance retries or refuses a waiting request if either is due, and reports whether the waiter can be removed. The caller
 // holds s.mu.
 func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool, now time.Time, todo *deferred) bool {
-	if w.proposed || w.answered {
+	if w.proposed || w.answered { // nothing to decide; an answered waiter is removed at its deadline
 		return w.answered && !now.Before(w.deadline)
 	}
 
@@ -117,7 +117,7 @@ func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool
 	})
 
 	switch {
-	case !leads || !now.Before(w.deadline):
+	case !leads || !now.Before(w.deadline): // refuse it, but keep its units recalled for the client's retry
 		w.answered = true
 		w.deadline = now.Add(recallLinger)
 		todo.reply(w.reply, w.refusal)
