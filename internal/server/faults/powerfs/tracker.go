@@ -17,6 +17,9 @@ import (
 // This file records what Disk.Fail needs in order to undo a file's unsynced writes: the file's size at its last sync, and the
 // old content of the synced bytes that have been overwritten since. A sync commits the writes, which means that it forgets that
 // record.
+//
+// Each tracked operation read-locks Disk.power, which keeps Fail from running in the middle of it. Once the simulated failure has
+// begun, a sync never returns (hang), as on a machine without power.
 
 const (
 	blockSize = 4096     // what the disk writes completely or not at all

@@ -132,7 +132,7 @@ func (s *rewriter) instrument(out []byte, body []byte) []byte {
 
 	head := p.at // the end of the local declarations; later, the end of what has been copied to out
 	insertions, calls, blocks := scanInstructions(p, s.fuel)
-	s.compileCost += blocks * blocks
+	s.compileCost += blocks * blocks // see rewriter.compileCost
 	if p.err != nil {
 		s.p.fail("function %d: %v", s.bodies, p.err)
 		return out
@@ -236,7 +236,8 @@ func isBulk(b []byte) bool {
 	return sub >= memoryInit && sub != dataDrop && sub != elemDrop && sub != tableSize
 }
 
-// skipImmediates skips the immediate operands of an opcode. It rejects unknown opcodes, because misparsing could hide a loop.
+// skipImmediates skips the immediate operands of an opcode, which are the bytes that follow it in the code. An empty case is an
+// opcode without any. The function rejects unknown opcodes, because misparsing could hide a loop.
 func skipImmediates(p *parser, op byte) {
 	switch {
 	case op == opUnreachable, op == opNop, op == opElse, op == opEnd, op == opReturn:
@@ -281,6 +282,7 @@ func skipImmediates(p *parser, op byte) {
 	}
 }
 
+// skipBulkImmediates skips the rest of an instruction after opBulkPrefix: the number that selects it, and its immediates.
 func skipBulkImmediates(p *parser) {
 	switch sub := p.u32(); sub {
 	case 0, 1, 2, 3, 4, 5, 6, 7: // saturating conversions
@@ -294,6 +296,7 @@ func skipBulkImmediates(p *parser) {
 	}
 }
 
+// skipVectorImmediates does the same after opVectorPrefix. The instructions that match no case have no immediates.
 func skipVectorImmediates(p *parser) {
 	switch sub := p.u32(); {
 	case sub <= 11, sub == 92, sub == 93: // loads and stores

@@ -12,6 +12,8 @@ import (
 // four of them: the type, the declaration and the body of the function yield, and the global fuel.
 //
 // In the calls of p.count, the first number is the fewest bytes that an item takes, and the second is the most items allowed.
+// p.fail does not end the calling function. After the first failure, the parser returns only zeros, so its error is checked once,
+// at the end of a section.
 
 // Limits on a module. The engine allocates according to the sizes that a module declares, and compilation cannot be canceled, so
 // everything that makes either expensive is bounded here.
@@ -110,7 +112,7 @@ func prepare(module []byte, memory uint64) (*prepared, error) {
 		if p.err != nil {
 			return nil, invalidModule("%v", p.err)
 		}
-		if id != sectionCustom {
+		if id != sectionCustom { // a custom section may appear anywhere
 			order := sectionOrder(id)
 			if order == 0 || order <= last {
 				return nil, invalidModule("section %d is unknown or out of order", id)
@@ -235,6 +237,7 @@ func (s *rewriter) typeSection() []byte {
 	return s.extendVector(s.types, from, typeFunction, 0, 0) // 0 parameters, 0 results
 }
 
+// importSection checks that the module imports only functions, and counts them.
 func (s *rewriter) importSection() {
 	s.imported = s.p.count("imports", 4, maxImports)
 	for range s.imported {

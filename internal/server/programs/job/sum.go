@@ -46,7 +46,7 @@ func sum(ctx context.Context, t *task) (any, error) {
 	buf := make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
 		wordType := args.WordType
-		if wordType == "" {
+		if wordType == "" { // by default, a register holds text, and the heap holds unsigned integers
 			wordType = "text"
 			if a.Heap {
 				wordType = "u64"

@@ -152,7 +152,7 @@ func compilePattern(s string) (*regexp.Regexp, error) {
 			message.SizeText(uint64(len(s))), message.SizeText(maxPattern))
 	}
 
-	// Compile it by hand first, because package regexp does not reveal the size of its program.
+	// Compile it with package syntax first, because package regexp does not reveal the size of its program.
 	tree, err := syntax.Parse(s, syntax.Perl)
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "invalid pattern %s: %v", message.Quote(s), err)

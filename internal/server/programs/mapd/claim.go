@@ -162,6 +162,7 @@ func (m *memory) adopt(c *claim) {
 	c.wake()
 }
 
+// claimRecords returns the records of the memory's claims, in no particular order.
 func (m *memory) claimRecords() (all []claimRecord) {
 	for _, c := range m.claims {
 		all = append(all, c.claimRecord)
@@ -235,8 +236,8 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		return // a signal interrupted the thread, or another thread waits for the same page
 	}
 
-	// A scan that reads each page and then writes it faults on its trigger with a read. Ask for write access at once, which saves a
-	// second transfer.
+	// The trigger is the page that readAhead has left out of its last prefetch. If that prefetch was for writing, the program will
+	// probably write this page too, even if it reads it first. Ask for write access at once, which saves a second transfer.
 	if page > 0 && page == c.nextWrite {
 		f.Write = true
 	}

@@ -181,8 +181,8 @@ func (w *worker) servePeer(raw net.Conn) {
 	default:
 		readFrames(nonblock.Wrap(c), func(a message.Addr, token uint64, x coherence.Message, more bool) {
 			if m := w.memory(a); m != nil && m.Token == token { // otherwise the frame is for a mapping that this node has left
-				// Send the replies now, unless this message is about a single page and another follows. Those replies share one
-				// write.
+				// Send the replies now, unless this message is about a single page and another follows. In that case, the replies
+				// stay buffered, and share one write with those to the next message.
 				flush := !more || x.Pages > 1
 				m.run(func() { m.receive(h.From, x) }, flush)
 			}
@@ -349,7 +349,7 @@ func (l *link) flush() {
 	}
 
 	if l.raw != nil && l.queued == 0 && fault == (faults.Link{}) { // plain TCP, with no earlier data waiting and no injected fault
-		_ = l.raw.Write(func(fd uintptr) bool { // run will see the same error
+		_ = l.raw.Write(func(fd uintptr) bool { // after an error, b is queued, and run meets the same error
 			b = b[nonblock.TryWrite(fd, b):]
 			return true
 		})

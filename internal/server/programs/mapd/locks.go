@@ -34,7 +34,7 @@ import (
 //	the node that is cut off   kills its holders fenceTime after it sent its last successful RENEW (fenceIfOverdue)
 //	the other nodes            treat its locks as held until fenceTime after its lease has expired; m.fencing is true meanwhile
 //
-// The holder's node may also have taken the newest version of some pages with it. A thread that takes over a robust mutex then
+// The newest version of some pages may also have been lost with the holder's node. A thread that takes over a robust mutex then
 // makes the cluster accept that loss (acceptLoss). These fields of a memory are involved:
 //
 //	m.robust      programs on some node keep robust mutexes in the memory
@@ -62,9 +62,13 @@ type question struct {
 	done    func(error)    // wakes the request that waits in ask
 }
 
-// locks answers three requests. UseLocks announces that a program keeps locks in the memory, and gets it the board. ProbeFlock
-// asks whether another node has a conflicting flock. ProbeOwner asks whether a mutex's holder is still alive. A probe's result is
-// 1 if the program must keep waiting.
+// locks answers three requests:
+//
+//   - UseLocks announces that a program keeps locks in the memory. The reply gives the program the board.
+//   - ProbeFlock asks whether another node has a conflicting flock.
+//   - ProbeOwner asks whether a mutex's holder is still alive.
+//
+// A probe's result is 1 if the program must keep waiting.
 func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	m, w := r.m, r.w
 	blocked := false
@@ -307,7 +311,7 @@ func (m *memory) fence(why string) {
 }
 
 // fence kills the programs that hold a flock on a memory. If b is not nil, it also kills those that map the memory and, according
-// to the board b, hold a robust mutex. It is a function, because the supervisor calls it too.
+// to the board b, hold a robust mutex. It is not a method, because the supervisor, which has only the records, calls it too.
 func fence(b *board.Board, inode memfile.File, m memoryRecord, claims []claimRecord, why string) {
 	pids := flockHolders(inode)
 	for _, c := range claims {

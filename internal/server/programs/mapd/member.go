@@ -25,10 +25,10 @@ import (
 //  3. If the lease runs out, it freezes the memory, which revokes the programs' access, and joins again.
 //  4. When no program has used the memory for a while, it saves its pages to the log, and leaves.
 //
-// Nothing here sends those requests directly. runMembership is a loop that sends whichever request is due. Other code changes the
-// flags below, and calls m.interrupt to end the request in flight, so that the loop sends the next one at once.
+// Only runMembership sends those requests. It is a loop that asks the method due for the next one. Other code changes the flags
+// below, and calls m.interrupt to end the request in flight, so that the loop sends the next one at once.
 //
-//	state     flags              due sends    until
+//	state     flags              request      until
 //	joining   !joined            MapJoin      it succeeds
 //	member    joined, !leaving   RENEW        rejoin clears joined, or the memory is idle and leaving is set
 //	leaving   joined, leaving    MapLeave     it succeeds, which closes the memory, or fails, and the node stays or joins again
@@ -88,7 +88,8 @@ func (m *memory) rejoin() {
 	m.joined = false
 }
 
-// message returns a request about this mapping, in the current epoch, for the company's leader.
+// message returns a request about this mapping, in the current epoch, for the company's leader. step selects the action of a MAP
+// or MAPS request, and is 0 for RENEW.
 func (m *memory) message(op message.Op, step uint64, data []byte) *message.Message {
 	x := message.New(op)
 	x.Address = m.Address
@@ -177,7 +178,8 @@ func (m *memory) renew(news *message.Renewed, sent time.Duration) {
 	m.renewed = sent
 	m.until = sent + usableLease
 	m.turn = news.Turn
-	// Close asks that the mapping end. With Free, the reason is that it was unlinked. Otherwise a request waits for that.
+	// A recall with Close asks the members to end the mapping. If it also has Free, the reason is that the mapping was unlinked.
+	// Otherwise the reason is that a request is waiting for it to end.
 	m.unlinked = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Free })
 	m.closing = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Close && !r.Free })
 	m.fencing = news.Fencing

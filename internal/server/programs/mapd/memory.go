@@ -126,6 +126,7 @@ type memory struct {
 
 // createMemory creates the files for a mapping that this node has just joined.
 func createMemory(w *worker, record memoryRecord) (*memory, error) {
+	// The pages file gets no seals (0), because its size changes when the memory is resized.
 	pages, err := memfile.NewSealed(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(record.Address), record.Token), int(record.Size), 0)
 	if err != nil {
 		return nil, err
@@ -299,19 +300,24 @@ func (m *memory) scratch(n int) []byte {
 	return m.buffer
 }
 
-// Fill and the methods up to Stow implement coherence.Memory. Fill writes pages, and Read reads them. Stow copies pages to their
-// spares, Unstow copies them back, and Forget discards the spares. Punch discards pages, and Protect makes them read-only.
+// The methods from Fill to Stow implement coherence.Memory. Most work on n pages, starting at page first.
+
+// Fill writes data to the pages.
 func (m *memory) Fill(first int, data []byte) { m.pages.Write(m.clip(data, first), first*pageSize) }
 
+// Punch discards pages.
 func (m *memory) Punch(first, n int) { m.pages.Punch(first*pageSize, n*pageSize) }
 
+// Unstow copies the spares back to their pages.
 func (m *memory) Unstow(first, n int) {
 	spare := m.spares.Read(m.scratch(n), sparesOffset+first*pageSize)
 	m.Fill(first, spare)
 }
 
+// Forget discards the spares.
 func (m *memory) Forget(first, n int) { m.spares.Punch(sparesOffset+first*pageSize, n*pageSize) }
 
+// Protect makes the pages read-only for all programs that have mapped them.
 func (m *memory) Protect(first, n int) {
 	for _, c := range m.claims {
 		if start, size := c.addressRange(first, n); size > 0 {
@@ -320,6 +326,7 @@ func (m *memory) Protect(first, n int) {
 	}
 }
 
+// Read returns the contents of the pages in the scratch buffer. Bytes past the end of the memory are zero.
 func (m *memory) Read(first, n int) []byte {
 	b := m.scratch(n)
 	read := m.pages.Read(m.clip(b, first), first*pageSize)
@@ -327,6 +334,7 @@ func (m *memory) Read(first, n int) []byte {
 	return b
 }
 
+// Stow copies the pages to their spares, and returns their contents as Read does.
 func (m *memory) Stow(first, n int) []byte {
 	b := m.Read(first, n)
 	m.spares.Write(b, sparesOffset+first*pageSize)

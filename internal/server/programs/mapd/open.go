@@ -84,6 +84,7 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 		record.Address, err = message.ParseAddr(record.Name)
 		record.Name = ""
 	case flags&(ctlsock.Create|ctlsock.Nameless) != 0:
+		// If the heap is full, reclaiming waits for unlinked memories to be freed, and tries again.
 		err = reclaiming(ctx, h, func() error {
 			mustBeNew := flags&(ctlsock.Only|ctlsock.Nameless) != 0 // Only is O_EXCL
 			made, err := h.MapWith(ctx, record.Name, record.Size, mustBeNew)
@@ -99,7 +100,7 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 
 	if _, named := byname.From(ctx).Checkable(record.Address); named && err == nil {
 		// The address was found through a name, which may be outdated. The company checks the name with each request, but attach
-		// sends none if this node was a member already. So send one now.
+		// sends no request if this node was a member already. This Lookup serves only to have the name checked.
 		if _, err := h.Lookup(ctx, record.Address); err != nil {
 			a.Close()
 			return ctlsock.Message{}, err

@@ -152,7 +152,7 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
 
 	switch flags := q.Args[4]; q.Op {
-	case ctlsock.Watch:
+	case ctlsock.Watch: // serve the program's page faults in the range
 		return nil, r.watch(c, q)
 	case ctlsock.Get: // only wait until the pages have arrived
 		return nil, r.pages(&waiter{write: flags&ctlsock.Write != 0}, nil, func(done func(error)) { done(nil) })
@@ -211,7 +211,8 @@ func (r request) watch(c *claim, q *ctlsock.Message) error {
 }
 
 // await calls begin under the memory's lock, and then waits until begin or a later callback calls done, the timeout expires or
-// the program disconnects. A nil timeout never expires. Only sleep shows the text of the timeout's error to a program.
+// the program disconnects. A nil timeout never expires. The timeout's error speaks of a wake-up, because only sleep passes that
+// text on to a program.
 func (r request) await(timeout <-chan time.Time, begin func(done func(error))) error {
 	result := make(chan error, 1)
 	r.m.do(func() { begin(func(err error) { result <- err }) })

@@ -235,7 +235,7 @@ func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock
 
 	const remove = true
 	err = h.SetName(ctx, message.Name{Name: posixName(q.Data), Address: x.Address}, remove)
-	if err != nil && (!resent || message.CodeOf(err) != message.NotAllocated) {
+	if err != nil && (!resent || message.CodeOf(err) != message.NotAllocated) { // the previous worker may have removed the name
 		return err
 	}
 

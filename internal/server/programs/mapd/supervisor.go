@@ -80,7 +80,7 @@ type supervisor struct {
 
 // Keep is the main function of the supervisor process. It returns when its node stops it, or when nothing needs it (MAPD5).
 func Keep() error {
-	// Only the process that started the node stops mapd. Workers inherit these settings.
+	// mapd stops when its input is closed, and not on a signal. Workers inherit the ignored signals.
 	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE)
 
 	k := &supervisor{configs: ctlsock.Configs(), state: map[kept]ctlsock.Message{}}
@@ -111,6 +111,7 @@ func Keep() error {
 	}
 }
 
+// killedBySignal reports whether a signal has ended the worker, as the watchdog's does. The exit code is then -1.
 func killedBySignal(err error) bool {
 	var exit interface{ ExitCode() int }
 	return errors.As(err, &exit) && exit.ExitCode() < 0
@@ -147,6 +148,7 @@ func (k *supervisor) open() error {
 	if err != nil {
 		return err
 	}
+	// The order is that of the constants: controlFD, peersFD, heartbeatFD and boardFD. The names are only labels.
 	k.files = []*os.File{
 		os.NewFile(controlFD, "door"),
 		peers,
@@ -208,7 +210,7 @@ func (k *supervisor) watch() error {
 				k.ended = time.Now()
 				continue
 			}
-			if needsRestart(&k.config, &next) {
+			if needsRestart(&k.config, &next) { // Keep starts a new worker, which reads the new settings
 				_ = cmd.Process.Kill()
 			}
 			k.config = next

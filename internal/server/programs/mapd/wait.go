@@ -18,7 +18,7 @@ import (
 // waiter is a fault or a request that needs a range of pages. It acquires them in ascending order.
 type waiter struct {
 	claim    *claim // nil for a request, as opposed to a fault
-	thread   int    // that has faulted; 0 if there is none
+	thread   int    // the thread that has faulted; 0 if there is none
 	first, n int
 	done     int // how many of the pages have arrived
 	write    bool
@@ -32,7 +32,8 @@ func (w *waiter) isPoisonRetry() bool { return w.claim != nil && w.thread == 0 }
 // covers reports whether a page is in the waiter's range.
 func (w *waiter) covers(page int) bool { return uint(page-w.first) < uint(w.n) }
 
-// pagePin keeps pages on this node for a limited time.
+// pagePin keeps pages on this node for a limited time. A pin for several pages starts out growing: it covers the pages that have
+// arrived, and extends as more arrive. Its time limit normally starts when it has them all.
 type pagePin struct {
 	first, n int         // the pinned pages; while the pin is growing, n counts only those that have arrived
 	write    bool        // they are pinned for writing, so other nodes may not even read them

@@ -133,7 +133,7 @@ func Work() (err error) {
 	w.serveAlias()
 	go make(connLimiter, maxConns).accept(peers, w.servePeer)
 	go w.watchMemoryPressure()
-	go func() { must("poll", w.Poller.Run(w.links.flushDeferred)) }()
+	go func() { must("poll", w.Poller.Run(w.links.flushDeferred)) }() // does the busy-polling that Expect asks for
 	w.run(configs)
 	return nil
 }
@@ -145,7 +145,7 @@ type config struct {
 	Faults         faults.View
 }
 
-// applyConfig makes cfg the worker's configuration. Injected faults end when the node starts to leave.
+// applyConfig makes cfg the worker's configuration. Injected faults (Frozen and Faults) end when the node starts to leave.
 func (w *worker) applyConfig(cfg ctlsock.Config) {
 	next := &config{Config: cfg}
 	_ = json.Unmarshal([]byte(cfg.NodeState), next) // NodeState may still be empty

@@ -22,6 +22,9 @@ import (
 //  2. compares again after a pause, to skip the shards that are being written;
 //  3. lists the peer's registers in the shards that still differ, and fetches those that have a higher tag there.
 //
+// A shard here is a fixed group of registers that have the same replicas, not a company. A tag is the version of a register's
+// value, and the higher tag is the newer one.
+//
 // With signed registers (k.signing != nil), the peer may be lying, so its replies get extra checks.
 
 const (
@@ -145,7 +148,7 @@ func (k *Server) pullShards(ctx context.Context, peer message.Member, shards sha
 			}
 		}
 
-		if len(rows) < k.pageRows() {
+		if len(rows) < k.pageRows() { // a page that is not full is the last one
 			return caught, nil
 		}
 		from, more = registers.After(rows[len(rows)-1].ID()) // more is false if no register ID can follow

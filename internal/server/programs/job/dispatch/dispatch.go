@@ -28,9 +28,12 @@ import (
 // certain, a job pauses before its first write, and its node replies with a token. The job continues only when it gets a permit,
 // which is a second request with that token (see doc.go).
 //
-// Two flags describe a failed job. run.mayHaveWritten is set once it is allowed to write, and forbids any failover. The weaker
-// one, the result begun, says that it may have started to run. If it has not, any error leads to the next node, while time
-// remains.
+// Two flags decide whether a failed job is tried on the next node, provided that time remains. The result begun says that the job
+// may have started to run. run.mayHaveWritten says that it has been allowed to write.
+//
+//	not begun                     any error leads to the next node
+//	begun, not allowed to write   only an unreachable or busy node does (canFailOver)
+//	allowed to write              the error is final
 
 const (
 	jobTimeout      = 35 * time.Second // for a whole request, unless the client sets a shorter one
@@ -91,7 +94,7 @@ func (s *Dispatcher) handleAdd(m *message.Message, reply service.Reply) {
 			reply(m.Fail(err))
 			return
 		}
-		s.host.Submit(m, reply) // has the directory list the module
+		s.host.Submit(m, reply) // adds the module to the directory
 	})
 	if !started {
 		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
@@ -350,6 +353,7 @@ func (s *Dispatcher) runLocally(
 	heap := s.cfg.Near()
 	data := &jobData{heap: heap, readRegister: heap.ReadRegister, beforeWrite: run.awaitPermit}
 	result, read, err := s.cfg.Runner.Run(ctx, q, module, data) // read has the bytes that the job has read from each address
+	// A built-in job has no module, so only an access to its data shows that it has started.
 	begun = begun || data.touched
 	if err != nil {
 		return message.JobResult{}, begun, err

@@ -105,7 +105,7 @@ func (s *Server) forget(n message.NodeID) {
 	s.of[n].file.Close()
 	s.of[n].file = -1
 	delete(s.of, n)
-	s.host.KeepStash(n, 0, -1)
+	s.host.KeepStash(n, 0, -1) // a negative file makes the supervisor close its duplicate
 }
 
 // open returns the store for a node's session, or nil if it cannot be created, and the number of the new connection. It drops
@@ -187,8 +187,9 @@ func (s *Server) do(from message.NodeID, x *store, connection uint64, q *request
 		x.writer = connection
 	}
 
-	// Update x.needed, which decides how long a handover waits for this client (STASH3). Requests without slots are the signals
-	// that the package comment lists. During a handover, only the request for more time extends the wait.
+	// Update x.needed, which decides how long a handover waits for this client (STASH3). A request without slots is a signal: a
+	// drop releases the server, a put asks for more time, and a get is a ping. During a handover, only the request for more time
+	// extends the wait.
 	leaving := s.host.HandingOver(from)
 	empty := len(q.slots) == 0
 	switch {

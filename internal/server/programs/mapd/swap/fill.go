@@ -57,8 +57,8 @@ type job struct {
 // jobs recycles jobs together with their buffers.
 var jobs = sync.Pool{New: func() any { return new(job) }}
 
-// canAdd reports whether a page with entry e, which is stored as x describes, can be fetched together with the job's pages. A
-// page in the outbox, whose state is not absent, always gets a job of its own.
+// canAdd reports whether a page can be fetched together with the job's pages. e is its entry, and x says where it is stored. A
+// page in the outbox has the state queued instead of absent, so it always gets a job of its own.
 func (j *job) canAdd(e entry, x slot) bool {
 	if len(j.pages) >= jobPages || j.stored[0].nodes() != x.nodes() {
 		return false
@@ -83,7 +83,8 @@ func (h *heap) attach(fd int) {
 		h.uffd = uffd.FD(fd)
 		h.faults = os.NewFile(uintptr(fd), "userfaultfd")
 		h.setTarget()
-		// A previous worker may have read faults without serving them. Wake all threads, so that these faults occur again.
+		// A previous worker may have read faults without serving them. Wake all threads, so that these faults occur again. The
+		// range extends past the heap, because faults also occur there (see fault).
 		h.uffd.Wake(h.address(0), 2*message.PrivateSize)
 		h.users.Go(h.readFaults)
 	}

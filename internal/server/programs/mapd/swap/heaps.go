@@ -29,6 +29,9 @@ import (
 // worker hands its files and sockets to the supervisor as it gets them (Host.KeepSwap), and the next worker gets them back
 // (Restore, and then Start).
 //
+// Start also runs the background work on slots: a sweep frees those that no heap uses any more, and a repair copies those that
+// have too few copies (repair.go).
+//
 // Every program registers its heap. One that is "not paging" evicts nothing: its table has only the head, or no pages yet.
 
 const (

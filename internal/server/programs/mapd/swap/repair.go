@@ -84,8 +84,8 @@ func (s *Heaps) needs(n message.NodeID) bool {
 		if !on.has(n) {
 			continue
 		}
-		if !s.stuck[on] { // the last repair did not fail to move these slots
-			return true // the copy can still move
+		if !s.stuck[on] { // a repair may still copy these slots elsewhere
+			return true
 		}
 		lastCopy := s.staying(on, 0) == 0 && !on.has(s.self.Node)
 		if lastCopy {
@@ -216,14 +216,14 @@ func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []by
 	s.mu.Unlock()
 	switch {
 	case safe && (to != have || local):
-	// Another node has a copy, and there is either a new one to record or a local one to drop.
+		// Another node has a copy, and there is either a new one to record or a local one to drop.
 	case !safe && !local && to.count() < copies:
 		// No other node can be relied on, so store a copy on this one.
 		if own.Put(slots, pages) != nil {
 			return false
 		}
 		to = to.with(own.Node)
-	default:
+	default: // the set has not improved
 		return false
 	}
 

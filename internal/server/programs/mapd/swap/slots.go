@@ -23,10 +23,11 @@ import (
 // An evicted page is stored on other nodes under a number, its slot. This file allocates the slots, records each one's checksum
 // and nodes in a memory file that survives a crash of the worker, chooses the nodes, and stores and loads the pages.
 //
-// A slot's life: take reserves its number, replicate sends the page to two nodes, and store records the result and has the
-// number entered into the page's entry. load reads the page back. Two background tasks in other files do the rest. A sweep,
-// which is a mark-and-sweep collection, frees the slots that no table names any more. A repair adds nodes to slots that have too
-// few.
+// store reserves a slot with take, sends the page to two nodes with replicate, and records the result. Its caller then writes the
+// slot's number into the page's entry. load reads the page back.
+//
+// Two background tasks in other files do the rest. A sweep, which is a mark-and-sweep collection, frees the slots that no table
+// names any more. A repair adds nodes to slots that have too few.
 
 const (
 	copies = 2     // of each stored page
@@ -323,7 +324,7 @@ func (s *Heaps) store(
 	if taken == nil {
 		return false
 	}
-	on := s.replicate(ctx, taken, parts, 0)
+	on := s.replicate(ctx, taken, parts, 0) // 0 is the empty set: no node has the pages yet
 
 	outer.Lock()
 	defer outer.Unlock()
@@ -354,7 +355,7 @@ func (s *Heaps) load(slots []uint32, stored []slot, into []byte) (ok, final bool
 	}
 	s.mu.Unlock()
 
-	if len(peers) > 0 && peers[0].Silent(0) { // try the node that answers first
+	if len(peers) > 0 && peers[0].Silent(0) { // the first node has stopped answering, so try it last
 		slices.Reverse(peers)
 	}
 	final = true
