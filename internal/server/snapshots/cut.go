@@ -129,7 +129,8 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 			Added:       d.Added(),
 			Tree:        c.ReceiptTree(),
 		}
-		s.protectLabel(c.label(), never)                          // never: the directory will not list a cut, so only cutTTL ends its protection
+		// The directory never lists a cut, so only cutTTL ends the label's protection.
+		s.protectLabel(c.label(), never)
 		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // the commit of the manifest makes it durable
 	}
 	if err != nil {

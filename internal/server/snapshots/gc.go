@@ -49,6 +49,7 @@ const never = math.MaxUint64
 func (s *Service) onDirectory(d *message.Directory) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A listing counts only if it is newer than the protection; see protection.unlistedAt.
 	for _, x := range d.Snapshots {
 		if d.Epoch > s.recent[snapshotPrefix+x.ID].unlistedAt {
 			delete(s.recent, snapshotPrefix+x.ID)

@@ -201,7 +201,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 			}
 		}
 	}
-	return c, s.closeUpload(q.Token)
+	return c, s.closeUpload(q.Token) // does nothing unless the token belongs to an upload
 }
 
 // storesRegisters reports whether this node is one of those that store the registers of a snapshot.

@@ -50,7 +50,7 @@ type Config struct {
 	Refresh      func(ctx context.Context) // fetches the directory and then calls Learn; may be nil
 	Log          *slog.Logger
 	Synced       func(took time.Duration) // called with the duration of each fsync; may be nil
-	Moved        func(count uint64)       // called whenever Move gets further than before in its epoch; may be nil
+	Moved        func(count uint64)       // called when Move makes progress; see moveProgress; may be nil
 	Disk         disk.FaultInjector       // injects disk faults; may be nil
 	BatchReplies func(func())             // runs a function that replies to many puts, to batch the replies; may be nil
 	Stalls       *stall.Watch             // detects process stalls; puts queued before one are rejected; may be nil
@@ -137,6 +137,7 @@ func Open(cfg Config) (*Server, error) {
 		}
 	}
 
+	// The replica starts without a configuration. adopt gives it one, and saves that unless it is already on disk.
 	k.replica = registers.Replica{Self: cfg.Self}
 	k.adopt(config, func(error) {}) // adopt itself logs and retries a failed save
 
@@ -435,7 +436,7 @@ func (k *Server) handleGet(m *message.Message, reply func(*message.Message)) {
 
 	q := k.decodeRequest(m)
 	k.mu.RLock()
-	verdict := k.replica.Decide(q) // Show if the replica may serve the request
+	verdict := k.replica.Decide(q) // registers.Show if the replica may serve the request, and otherwise registers.Refuse
 	epoch := k.replica.Config.Epoch
 	k.mu.RUnlock()
 	if verdict == registers.Show && k.durableEpoch.Load() < epoch { // a replica may reply only in an epoch that is on its disk
@@ -541,7 +542,7 @@ func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 		k.mu.RLock()
 		r := k.replica.Acknowledged(q) // checks the epoch again
 		k.mu.RUnlock()
-		r.Size = 0
+		r.Size = 0 // Acknowledged sets the size of the value, which the reply to REGPUT omits
 		reply(k.encodeReply(m, r))
 	})
 }

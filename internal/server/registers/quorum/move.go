@@ -230,7 +230,7 @@ func quorumIsCurrent(next, stale, fenced []message.Member) bool {
 }
 
 // moveProgress records the most registers that any attempt at the move of an epoch has reached. Each attempt starts from the
-// first register, so only a new maximum counts as progress. Attempts that keep failing at the same register then do not.
+// first register, so only a new maximum counts as progress. A move that keeps failing at the same register thus reports none.
 type moveProgress struct {
 	mu           sync.Mutex
 	epoch, count uint64
@@ -295,8 +295,9 @@ func (k *Server) backfill(
 	return nil
 }
 
-// copyOne runs the protocol's copy operation for one register among the fenced members. In each phase it waits for all of its
-// requests, although a quorum would suffice. Every reachable new replica thus gets the value, and need not catch up later.
+// copyOne runs the protocol's copy operation for one register, and sends its requests only to the fenced members. In each phase
+// it waits for all replies, although a quorum would suffice. Every reachable new replica thus gets the value, and need not catch
+// up later.
 func (k *Server) copyOne(
 	ctx context.Context,
 	id message.RegisterID,
@@ -400,6 +401,7 @@ func (w *listMerger) next(ctx context.Context) (message.RegisterID, map[message.
 		if err := failures[i]; err != nil {
 			return message.RegisterID{}, nil, &badListError{member: p.Member, err: err}
 		}
+		// A full page means that the member may have more rows.
 		more := len(pages[i]) == w.k.pageRows()
 		w.lists.Add(p.Member, toEntries(pages[i]), more)
 	}

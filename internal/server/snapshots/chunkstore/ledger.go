@@ -223,6 +223,8 @@ func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
 		}
 	}
 
+	// The leaves are already stored, but only the root can verify them. If it differs, the gap stays, so that a later Fill
+	// overwrites them.
 	if edge.Checkpoint(translog.Origin{}).Root != g.Root {
 		return message.Errorf(message.Corrupt, "leaves %d to %d of company %s, received from another node, do not produce the expected Merkle root", g.From, g.To-1, g.Company)
 	}

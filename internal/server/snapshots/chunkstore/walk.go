@@ -72,8 +72,8 @@ func (w *walk) visit(names []image.Name, areRoots bool) (bool, error) {
 		}
 	}
 
-	// Report progress, because clients keep waiting for as long as the work counter grows. A repair that fails again and again must
-	// therefore not add to it.
+	// Report progress. Clients keep waiting for as long as the work counter grows, so a repair that fails again and again must
+	// not add to it. Chunks therefore count only if they are intact, except in Check, which has to read all of them.
 	if allIntact || w.reread {
 		w.s.work.Add(bytes)
 	}

@@ -34,8 +34,9 @@ type replica struct {
 	dir *dataDir
 }
 
-// compare orders replicas as an election does: by the term of their last entry, and then by its index. A later generation always
-// wins. A replica that has a Raft snapshot but has lost its log has no term. Its entries are committed, so the index decides.
+// compare orders replicas by how advanced they are. A later generation always wins. Within a generation, it compares as a Raft
+// election does: by the term of the last entry, and then by its index. A replica that has a Raft snapshot but has lost its log
+// has the term 0. All its entries are committed, so the index alone decides in that case.
 func (r replica) compare(o replica) int {
 	byGeneration := cmp.Compare(r.Generation, o.Generation)
 	byIndex := cmp.Compare(r.Index, o.Index)

@@ -96,7 +96,9 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	if err != nil {
 		return true, err
 	}
-	if !complete && !urgent { // only the share rule is left, which needs all companies, and can wait for them
+	// A move that is not urgent only spreads a table evenly (the share rule of package balance). That needs the loads of all
+	// companies, and can wait for them.
+	if !complete && !urgent {
 		return true, nil
 	}
 	x.refused.mark(time.Now(), others)                // flags the companies that have recently refused a move

@@ -120,6 +120,7 @@ func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
 	began := time.Now()
 	waiters := q.current() // the changes that wait for space, or nil
 	load, index := usage(d, r)
+	// due also updates the schedule, so it is called even if there are waiters.
 	if !x.due(began, layoutOf(d), load, index) && waiters == nil {
 		return time.Since(x.moved) < settleTime // a table that has just moved may still be growing
 	}
@@ -158,8 +159,11 @@ func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64
 
 // layout summarizes the parts of the directory that decide about moves. It serves mainly to notice that they have changed.
 type layout struct {
-	companies, moving, widened   int    // counts of companies, of moves in progress, and of overloads that added a company to those in use
-	capacity, generations, moves uint64 // sums over all companies and tables; moves counts those ever begun
+	// companies is the number of companies, and moving that of the moves in progress. widened is Directory.Widened, which grows
+	// when a packed cluster puts another company into use because a leader is overloaded.
+	companies, moving, widened int
+	// capacity and generations are sums over all companies. moves is the number of moves that have ever begun.
+	capacity, generations, moves uint64
 }
 
 func layoutOf(d *message.Directory) layout {
@@ -218,7 +222,9 @@ func (x *schedule) exhausted(now time.Time, again bool, err error) bool {
 // due records the current state, and reports whether a review must start now.
 func (x *schedule) due(now time.Time, l layout, load balance.Load, index uint64) bool {
 	grown := max(load.Stored, x.stored)-min(load.Stored, x.stored) > load.Capacity/usageSteps // or shrunk
-	switch {                                                                                  // the first case that matches decides
+
+	// Set x.next if something calls for a review. A new layout replaces a review that is already scheduled; nothing else does.
+	switch {
 	case l != x.layout:
 		x.next = now
 		if l.companies != x.layout.companies || l.moving > 0 { // more changes may follow: see settleTime

@@ -172,7 +172,8 @@ func (w *waiter) busy() {
 func (s *Service) enqueue(w *waiter) {
 	q := &s.queues[w.m.Company]
 	now := time.Now()
-	// A step of a move must not wait for a move, so it gets its final answer. One test is enough, at the first deferral.
+	// A step of a move must not wait for a move, so it gets its final answer. A waiter that was deferred before has already
+	// passed this test.
 	if !w.deferred && isMoveStep(w.m) {
 		s.decide(w)
 		return

@@ -57,8 +57,8 @@ type scannedRecord struct {
 }
 
 // scan reads all groups of a segment whose header has been parsed, calls each for their records, and advances s.seal to their
-// end. known is the end that the manifest records. The segment must reach known, and must end there if exact is true. If the
-// segment ends in a torn write, torn describes it.
+// end. known is the end that the manifest records, and the segment must reach it. exact is true for a sealed segment, which must
+// also end there. Only the newest segment may continue past known. If it ends in a torn write, torn describes that.
 func (s *segment) scan(w *scanReader, known seal, exact bool, each func(scannedRecord)) (torn string, err error) {
 	// s.seal is the scan's position. Its fields are s.End (the offset), s.Seq (the number of groups so far) and s.Sum (the last
 	// group's checksum). scanGroup advances it, and sets s.marked when it finds a mark, after which no group may follow.
