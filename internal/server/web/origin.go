@@ -16,7 +16,8 @@ import (
 
 var (
 	// corsRequestHeaders are the request headers that the document routes read, including those that they only refuse. A page
-	// can read the reason for a refusal, but not the reason for a failed preflight request.
+	// can read the reason for a refusal, but not the reason for a failed preflight request. conditions, digests and overrides
+	// list the headers for preconditions, for checksums of the body, and for overriding the method.
 	corsRequestHeaders = strings.Join(slices.Concat(
 		[]string{
 			"Authorization", "Cache-Control", clusterHeader, "Content-Encoding", "Content-Range", "Content-Type",
@@ -35,6 +36,8 @@ var (
 //
 // Pages of Config.PublicURLs are the cluster's own, whatever Host a proxy sends. Pages of Config.Origins and of the cluster's
 // other nodes may use the routes for documents, and read the responses. Forwarded and X-Forwarded-* are not trusted.
+//
+// rt is nil if the request matches no route.
 func (s *Server) sameSite(a *response, r *http.Request, rt *Route) error {
 	direct := r.Host == "" || s.knownHost(r.Host) // the request names this node, not a reverse proxy
 	if !direct && !s.publicHost(r.Host) {
@@ -53,6 +56,7 @@ func (s *Server) sameSite(a *response, r *http.Request, rt *Route) error {
 			continue
 		}
 
+		// The page has another origin. Allowed origins may use the routes for documents. Only public URLs may use the rest.
 		switch {
 		case !s.allowsOrigin(r, origin):
 			return message.Errorf(message.Forbidden,

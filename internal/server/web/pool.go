@@ -75,7 +75,7 @@ func (s *share) tryGrow(size int64) bool {
 	if size <= s.size {
 		return true
 	}
-	first := len(p.queue) == 0
+	first := len(p.queue) == 0 // no share waits ahead of this one
 	if !p.fits(s, size, first) {
 		return false
 	}
@@ -309,6 +309,7 @@ func (p *pool) victim(caller identity, alsoQueued bool) (best *share) {
 			}
 		}
 
+		// Prefer the caller that holds more and, between equals, the request that has been blocked longer.
 		if best == nil || cmp.Or(p.compare(who, best.request.caller), bestSince.Compare(since)) > 0 {
 			best, bestSince = s, since
 		}
@@ -316,7 +317,8 @@ func (p *pool) victim(caller identity, alsoQueued bool) (best *share) {
 	return best
 }
 
-// compare orders two callers by how much their tokens hold, and then by how much they hold at their addresses.
+// compare orders two callers by how much their tokens hold, and then by how much they hold at their addresses. The result is
+// positive if a holds more.
 func (p *pool) compare(a, b identity) int {
 	return cmp.Or(cmp.Compare(p.byToken[a.token], p.byToken[b.token]), cmp.Compare(p.byCaller[a], p.byCaller[b]))
 }

@@ -149,6 +149,7 @@ func parseTokenLine(line string) (token string, scopes []string, err error) {
 	token, rest, _ := strings.Cut(line, " ")
 	scopes = strings.FieldsFunc(rest, func(r rune) bool { return r == ' ' || r == ',' })
 
+	// scopes has all words after the token, so it may also contain a role.
 	switch {
 	case token == "":
 		return "", nil, nil

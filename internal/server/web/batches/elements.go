@@ -187,6 +187,7 @@ func resolveNames[E any](ctx context.Context, b *batch, all []E, address func(*E
 		}
 	}
 
+	// Remove the failed elements, in place.
 	kept := all[:0]
 	for i := range all {
 		if b.fails[i] == nil {
@@ -281,7 +282,8 @@ func (b *batch) isBug(err error) bool {
 
 // appendError appends the result of an element that has failed.
 func (b *batch) appendError(out []byte, err error) []byte {
-	// Give it the code and text that a failed request would get. The 0 matters only to routes with CheckWith, which these lack.
+	// Give the element the code and text that a failed request would get. WithRetryHint uses its first argument only on a route
+	// that has CheckWith. No batch route has that, so 0 will do.
 	f := b.c.Classify(b.c.WithRetryHint(0, err))
 	result := elementResult{Error: &elementError{Code: f.Code, Message: f.Text}}
 	return append(out, message.JSON(result)...)

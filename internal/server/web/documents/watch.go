@@ -253,7 +253,9 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 	defer w.Close()
 
 	var first client.DocumentEvent
-	if len(seen) == 1 && seen[0].Sync { // with sync=true, a missing document is an error
+	// With sync=true, a single document that is missing is an error. Its first event must therefore arrive before the response's
+	// status is sent.
+	if len(seen) == 1 && seen[0].Sync {
 		first, err = firstEvent(ctx, c, w)
 		if errors.Is(err, errEndOfWatch) {
 			return message.Errorf(message.Unavailable,
@@ -376,5 +378,6 @@ func sendEvent(c *web.Call, s *web.Stream, e *client.DocumentEvent, alone bool) 
 	return c.WriteEvent(s, e.Kind, string(id), text)
 }
 
-// skips reports whether an event may stand for several states of its document: it has the whole document, or several edits.
+// skips reports whether the stream may have skipped intermediate states of the document before this event. That is possible if
+// the event has the whole document, or several edits.
 func skips(e *client.DocumentEvent) bool { return e.Kind == client.DocumentWhole || len(e.Edits) > 1 }

@@ -15,6 +15,9 @@ import (
 	"dmalloc/message"
 )
 
+// A read or write is split into pieces of at most message.MaxData bytes (1 MiB), which is what one message to the cluster can
+// carry. Each piece is linearizable, but a request with several pieces is not atomic.
+
 // writeResult is the response to a write. Index is the log index of its last piece. WriteBack is set if a part of it is only in the
 // cache of the node that holds a lease.
 type writeResult struct {
@@ -180,7 +183,7 @@ func read(c *web.Call) error {
 		c.W.WriteHeader(http.StatusOK)
 		return nil
 	}
-	return streamBytes(c, a, size, "")
+	return streamBytes(c, a, size, "") // "": the whole resource, without a Content-Range
 }
 
 // readShort serves a read that fits into one message, possibly from this node's lease cache, without looking up the allocation.
@@ -288,7 +291,7 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 		// "lookups" keeps this use apart from those.
 		prefix, err := c.BodyPrefix()
 		if err == nil {
-			_, err = web.Bind[Heap](c, "lookups", ranges, prefix)
+			_, err = web.Bind[Heap](c, "lookups", ranges, prefix) // c.Lookups returns the bound heap from now on
 		}
 		if err != nil {
 			return 0, x, err

@@ -149,6 +149,7 @@ func (p *broadcaster) close() {
 // event: viewers get it whole, from since.
 func (w *watch) publish(now client.Picture) error {
 	var change []byte
+	// The difference is computed without w.mu, so that it does not block the viewers.
 	if w.started { // only this goroutine writes started and latest
 		b, err := picture.Diff(w.latest, now)
 		if err != nil {

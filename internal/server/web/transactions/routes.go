@@ -398,6 +398,7 @@ func (p *transactionParser) address(members input.Members, inChange bool) (a mes
 	if err != nil {
 		return 0, 0, err
 	}
+	// In a change, a label hides an allocation name that is spelled the same.
 	of = p.labels[base]
 	if of != 0 && inChange {
 		return message.Addr(offset), of, nil

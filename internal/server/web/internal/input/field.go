@@ -146,7 +146,7 @@ func (v *Scanner) Object(fields []Field, members Members) error {
 		return message.Errorf(message.InvalidArgument, "%s is not a JSON object; send %s", Describe(v.Next()), SampleBody(fields))
 	}
 
-	var seen uint64     // a bit for each index in fields
+	var seen uint64     // a bit for each index in fields, so an object can have at most 64
 	v.Rest = v.Rest[1:] // the opening brace
 	for v.Skip() {      // Skip advances to the next name, and reports false at the closing brace
 		name := Unquote(v.Next())

@@ -50,11 +50,12 @@ func HasUnpairedSurrogate(b []byte) bool {
 			return false
 		}
 		b = b[i:]
-		if b[1] != 'u' {
+		if b[1] != 'u' { // skip both characters, because the second may be a backslash too
 			b = b[2:]
 			continue
 		}
 		r, n := escaped(b)
+		// RuneError alone proves nothing, because the escape may be a valid \ufffd.
 		if r == utf8.RuneError && utf16.IsSurrogate(codeUnit(b)) {
 			return true
 		}
@@ -129,7 +130,7 @@ func (v *Scanner) Skip() bool {
 	return false
 }
 
-// Next consumes and returns the next value.
+// Next consumes and returns the next value. Rest must begin with that value, as it does after Skip has reported true.
 func (v *Scanner) Next() []byte {
 	b := v.Rest
 	n := 0
