@@ -225,7 +225,7 @@ func (t *Transport) enqueueError(l *link, q *queue, to message.NodeID, result pu
 // registerAndEnqueue adds w to the pending table and the request to its queue. If either step fails, it undoes the other.
 //
 // lost means that the frame was not queued, but that the caller must not report an error. Either an injected fault dropped the
-// frame, or another goroutine has already reported a failure to w's receiver.
+// frame, or another goroutine has already reported a failure to w's sink or waiter.
 func (t *Transport) registerAndEnqueue(
 	l *link, f *frame, m *message.Message, w *pendingRequest,
 ) (id uint64, result putResult, lost bool, err error) {
@@ -238,7 +238,9 @@ func (t *Transport) registerAndEnqueue(
 	due, lost := l.schedule(f.kind) // applies the link's delay and injected faults
 	if lost {
 		t.reportDropped(f, m)
-		if w.queue.isClosed() { // the requests of a closed queue may have been failed already, and this one would never be
+		// A dropped request stays pending, like one that the network has lost. But if the queue is closed, its cleanup may have
+		// run already, and would never fail this request.
+		if w.queue.isClosed() {
 			result = putClosed
 		}
 	} else {

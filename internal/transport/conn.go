@@ -124,7 +124,7 @@ func (c *conn) read() error {
 	r := bufio.NewReaderSize(c.nc, initialBufferSize)
 
 	maxSize := c.class.maxFrameSize()
-	if c.node == message.NoNode {
+	if c.node == message.NoNode { // a client's frames have no list of relays
 		maxSize = maxMessageFrame
 	}
 	// nextFrame may leave a short frame in r's buffer, where the next read overwrites it. readFrame gives each its own buffer.
@@ -157,7 +157,7 @@ func (c *conn) read() error {
 
 		c.t.count(framesIn)
 		c.t.add(bytesIn, lengthSize+headerSize+f.bodySize())
-		c.link.noteHeard()
+		c.link.noteHeard() // does nothing for a client, whose link is nil
 		err = c.dispatch(&f)
 		if plantedDouble && err == nil { // only in a test of a planted bug
 			err = c.dispatch(&f)

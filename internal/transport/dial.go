@@ -103,7 +103,8 @@ func (o *dialer) connected() bool {
 	return o.queue != nil
 }
 
-// Connected reports whether a request to a neighbor needs no handshake.
+// Connected reports whether this side has dialed a message connection to a neighbor and completed its handshake, so that a
+// request can be sent at once.
 func (t *Transport) Connected(n message.NodeID) bool {
 	return isNode(n) && t.link(n).dialers[classMessage].serving.Load() > 0
 }
@@ -120,7 +121,7 @@ func (o *dialer) run(ctx context.Context, q *queue, address string) {
 	o.serve(ctx, q, c)
 }
 
-// dial connects to the node to, or to any node if that is NoNode.
+// dial connects to address, and requires that the node to answers there. If to is NoNode, any node will do.
 func (o *dialer) dial(ctx context.Context, address string, to message.NodeID) (*conn, error) {
 	t := o.link.t
 	t.count(dials)
@@ -203,7 +204,7 @@ func (o *dialer) closed(q *queue, err error, wasStable bool) {
 // outcome, and its sender relies on its own timeout.
 func (o *dialer) failRequests(q *queue, why error) {
 	t := o.link.t
-	unsentIDs := map[uint64]bool{}
+	unsentIDs := map[uint64]bool{} // this node's requests that never left the queue; their errors have Sent false
 	for _, request := range q.unsentRequests() {
 		if request.src == t.cfg.Self {
 			unsentIDs[request.id] = true

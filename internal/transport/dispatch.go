@@ -30,7 +30,8 @@ func (c *conn) dispatch(f *frame) error {
 	}
 
 	t := c.t
-	if l := t.link(f.src); l != nil && l != c.link { // a relayed frame shows that its source is running, like the relay itself
+	// The reader has already noted that the peer is running. A relayed frame shows that its source is running too.
+	if l := t.link(f.src); l != nil && l != c.link {
 		l.noteHeard()
 	}
 	if f.dst != t.cfg.Self {
@@ -213,9 +214,9 @@ func (x *inboundRequest) reply(a *message.Message) {
 	c.sendOrClose(&back, &own)
 }
 
-// checkIncarnations strips the incarnations from a raft or chunk frame. ok is false unless the frame is for this node's
-// incarnation and, if it was not relayed, from the incarnation in the peer's hello.
-// It returns the sender's incarnation in from.
+// checkIncarnations strips the incarnations from a raft or chunk frame. It returns the sender's incarnation, and the rest of the
+// payload. ok is true only if the frame is addressed to this node's incarnation. A frame that was not relayed must also come from
+// the incarnation in the peer's hello.
 func (c *conn) checkIncarnations(f *frame) (from uint64, data []byte, ok bool) {
 	if len(f.payload) >= incarnationsSize {
 		to := binary.LittleEndian.Uint64(f.payload)

@@ -57,9 +57,11 @@ func (t *Transport) SetSeeds(addresses []string) {
 	}
 }
 
-// Enter is Identify for a new client, and also calls RequireCluster with the node's cluster. The address may be that of a load
-// balancer, which has two consequences. Enter keeps the connection, because the next one may lead to another node. And if the
-// connection is slow, Enter dials again in parallel (hedging), because the load balancer may have chosen a hung node.
+// Enter makes a new client's first connection. It does what Identify does, and then calls RequireCluster with the node's cluster.
+//
+// The address may be that of a load balancer, which has two consequences. Enter keeps the connection, because the next one may
+// lead to another node. And if the connection is slow, Enter dials again in parallel (hedging), because the load balancer may
+// have chosen a hung node.
 func (t *Transport) Enter(ctx context.Context, address string) (Identity, error) {
 	type entry struct { // a connection that Hedge can close, with what it has identified
 		*conn
@@ -73,7 +75,8 @@ func (t *Transport) Enter(ctx context.Context, address string) (Identity, error)
 		return Identity{}, err
 	}
 
-	// Make the connection that node's first. The address counts as a seed, because it need not be the node's own.
+	// Give the connection to the dialer for the node that has answered. The address counts as a seed, because it need not be the
+	// node's own.
 	c := first.conn
 	id := first.id
 	t.RequireCluster(id.Cluster)
@@ -236,7 +239,7 @@ func (o *dialer) recheckDue() bool {
 // superviseRelay retires the relayed connection c when the node stops answering through it, or when a direct one has replaced it.
 // To retire it means to send no more requests through it, and to close it when those in flight have finished.
 func (o *dialer) superviseRelay(ctx context.Context, c *conn) {
-	// Until one of the two happens, keep dialing the node's own address in the background, and keep checking the relay.
+	// While c is in use, keep dialing the node's own address in the background, and keep checking the relay.
 	current, retire := context.WithCancel(ctx) // current lasts while c is the connection to use
 	var direct sync.WaitGroup
 	direct.Go(func() {

@@ -44,8 +44,9 @@ type requestRef struct {
 //	put … put ── wake ──▶ take, written     the writer, which may block on the peer
 //	          └─ flush ─▶ tryWrite          what the socket does not accept at once is left to the writer
 //
-// The outgoing bytes are in this order: those being written, then unwritten, then segments. Only one goroutine writes at a time,
-// and it sets writing. Small frames are copied into shared segments. A large payload is a segment of its own, and is not copied.
+// The bytes that are being written go out first, then those in q.unwritten, and then those in q.segments. Only one goroutine
+// writes at a time, and it sets q.writing meanwhile. Small frames are copied into shared segments. A large payload is a segment
+// of its own, and is not copied.
 type queue struct {
 	maxBytes int
 	wake     chan struct{} // capacity 1; signals that there are frames to take, or that the queue was closed
@@ -65,7 +66,7 @@ type queue struct {
 	writing   bool                     // the writer or flush is writing
 	corks     int                      // calls of cork that have not been undone
 	closed    bool
-	unsent    []requestRef // set by close: the requests that were never taken
+	unsent    []requestRef // set by close: the requests that were still in segments, and so were certainly not sent
 }
 
 // putResult tells whether a frame was queued, or why not.

@@ -167,8 +167,9 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, 
 			return out
 		}
 
-		// Wait for a child to exit, for the next deadline, or for an order. An order has either a deadline, or a signal that the
-		// caller has received. Such an order may have both Signal and Interrupted.
+		// Wait for a child to exit, for the next deadline, or for an order. An order either sets a new deadline, or reports a
+		// signal that the caller has received. In the second case, Interrupted means that the signal asks the caller to end, and
+		// Signal is what to pass on. Signal is 0 if the terminal has already sent it to the command.
 		select {
 		case <-exited:
 			childExited = true

@@ -94,7 +94,7 @@ func restore(r *run) {
 	}
 	r.restore(s)
 
-	// Only a sequence has these further restores.
+	// In a sequence (Operation.drawn), restore up to three more snapshots, chosen at random.
 	for n := r.dice.IntN(4); r.cfg.Operation.drawn && n > 0; n-- {
 		other := oneOf(r.dice, r.snapshots...)
 		if other.format == s.format { // an older one lacks the objects of some workloads

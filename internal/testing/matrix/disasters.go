@@ -85,7 +85,7 @@ func (r *run) recover(stale bool) {
 			return err
 		})
 		r.note("company %s is recovered", id)
-		ends[id]()
+		ends[id]()  // from now on, a loss in this company is a finding again
 		if i == 0 { // the first recovery has also recovered the registers
 			endRegisters()
 		}
@@ -135,7 +135,7 @@ func recoverRegisters(r *run) {
 func salvage(r *run) {
 	r.checkCluster() // the final checks, because this cluster is about to be replaced
 	ids := r.running()
-	lost := r.tolerated()                                        // the first this many of ids are left out
+	lost := r.tolerated()                                        // the salvage leaves out ids[:lost]
 	format := max(r.directory().Format(), message.BackupsFormat) // a salvaged file has registers, which need this format
 	// Sometimes make one of the survivors stale.
 	if lost > 0 && r.Settings.ReplaceAfter < 0 && r.dice.IntN(2) == 0 {

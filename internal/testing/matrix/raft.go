@@ -16,9 +16,10 @@ import (
 	"dmalloc/message"
 )
 
-// This file tests the commands that show Raft at work: `trace`, `raft` and `leaders`. The last two are looks. l.ask runs the
-// command and decodes its JSON, and l.require records a finding unless its condition holds. l.available and l.reachable, and
-// their opposites, report only what is certain, so both of a pair may be false.
+// This file tests the commands that show Raft at work: `trace`, `raft` and `leaders`. The last two are checked by a look, which
+// compares a command's output with the recorded timeline. l.ask runs the command and decodes its JSON, and l.require records a
+// finding unless its condition holds. Methods such as l.available, l.reachable and l.unreachable report only what is certain, so
+// a node may be neither reachable nor unreachable.
 
 // traceKill kills nodes while all nodes record their events, and then merges the events as the shell's `trace` does. The trace
 // must show the restart.
@@ -80,6 +81,8 @@ func (l *look) raft() {
 		l.require(x.Term == last.Term && appliedInRange, "node %s went from %+v to %+v", x.Node, first, last)
 		leads := isNode(last.Leader, x.Node) // the replica takes itself for the leader
 		l.claim(x.Role == raftlog.Leader, leads, !leads, "node %s leads", x.Node)
+		// The next two claims are one-sided. The timeline never proves that a replica campaigns, and never disproves that it has
+		// voted for itself.
 		l.claim(strings.HasSuffix(x.Role, raftlog.Candidate), false, last.Leader != nil, "node %s campaigns", x.Node)
 		l.claim(isNode(x.Vote, x.Node), leads || x.Role == raftlog.Candidate, false, "node %s has voted for itself", x.Node)
 

@@ -16,6 +16,8 @@ import (
 
 // This file implements both sides of the challenge and response that doc.go describes. The listener has a Guard, which holds the
 // list of tokens, and calls Verify or Admit. The dialer calls Prove. A proof is an HMAC under a key, which is a token's digest.
+// It covers the listener's challenge, the dialer's nonce, and a binding: bytes that name the listener that the dialer meant to
+// reach (AUTH2).
 
 // maxKeys limits the keys that a dialer may offer in one handshake. It is enough for two token files, because a node that has
 // joined a cluster has its own tokens and those of the cluster.
