@@ -105,8 +105,8 @@ type holder struct {
 }
 
 type leader struct {
-	term  uint64
-	watch *Timers
+	term   uint64
+	timers *Timers
 }
 
 type cluster struct {
@@ -130,8 +130,8 @@ func slowClock(now int64) int64 { return now * 99 / 100 }
 func (c *cluster) fastClock() time.Duration { return time.Duration(c.now) * ms * 101 / 100 }
 
 func newCluster(f bug, s *scenario) *cluster {
-	c := &cluster{bug: f, term: 1, table: New(), scenario: s, left: s.budget, leaders: []leader{{1, NewWatch()}}}
-	c.leaders[0].watch.BecameLeader(nil, 0)
+	c := &cluster{bug: f, term: 1, table: New(), scenario: s, left: s.budget, leaders: []leader{{1, NewTimers()}}}
+	c.leaders[0].timers.BecameLeader(nil, 0)
 	for i := range c.holders {
 		c.holders[i] = holder{cached: [pages]int8{-1, -1}, writing: -1, left: s.budget}
 	}
@@ -142,12 +142,12 @@ func (c *cluster) clone() *cluster {
 	d := *c
 	d.table, d.leaders, d.inFlight = c.table.Clone(), slices.Clone(c.leaders), slices.Clone(c.inFlight)
 	for i := range d.leaders {
-		d.leaders[i].watch = cloneWatch(d.leaders[i].watch)
+		d.leaders[i].timers = cloneTimers(d.leaders[i].timers)
 	}
 	return &d
 }
 
-func cloneWatch(w *Timers) *Timers {
+func cloneTimers(w *Timers) *Timers {
 	d := &Timers{leads: w.leads, leases: maps.Clone(w.leases)}
 	for token, x := range d.leases {
 		y := *x
@@ -230,8 +230,8 @@ func (c *cluster) key() string {
 	}
 	for _, l := range c.leaders {
 		num(int64(l.term))
-		for _, token := range slices.Sorted(maps.Keys(l.watch.leases)) {
-			x := l.watch.leases[token]
+		for _, token := range slices.Sorted(maps.Keys(l.timers.leases)) {
+			x := l.timers.leases[token]
 			num(int64(token), max(0, int64((x.since+expiryDelay(x.Length)-c.fastClock())/ms)))
 			yes(x.released)
 			yes(c.fastClock()-x.revokedAt < RetryInterval)

@@ -43,7 +43,7 @@ func (c *cluster) moves() (all []move) {
 		}
 	}
 	for i := range c.leaders {
-		if len(cloneWatch(c.leaders[i].watch).ToExpire(c.fastClock())) > 0 {
+		if len(cloneTimers(c.leaders[i].timers).ToExpire(c.fastClock())) > 0 {
 			add(func(c *cluster) { c.expire(i) }, "leader %d looks at its clock", i)
 		}
 	}
@@ -168,7 +168,7 @@ func (c *cluster) arrive(f packet) {
 		if c.bug != forgetsRevoke {
 			h.floor = max(h.floor, f.lease.Token)
 		}
-		c.leaders[f.leader].watch.Released(f.lease.Token)
+		c.leaders[f.leader].timers.Released(f.lease.Token)
 	case released:
 		c.end(f.lease.Token)
 	case expired:
@@ -188,7 +188,7 @@ func (c *cluster) end(token uint64) {
 
 func (c *cluster) ended(token uint64) {
 	for _, l := range c.leaders {
-		l.watch.Ended(token)
+		l.timers.Ended(token)
 	}
 }
 
@@ -220,7 +220,7 @@ func (c *cluster) grant(f packet, i int) {
 			watched.Length = watched.Length * 100 / 101
 		}
 		for _, l := range c.leaders {
-			l.watch.Granted(watched, c.fastClock())
+			l.timers.Granted(watched, c.fastClock())
 		}
 		f.kind, f.lease = granted, out.Lease
 		c.send(f)
@@ -237,7 +237,7 @@ func (c *cluster) revoke(against []Lease, i int) {
 	for _, l := range against {
 		tokens = append(tokens, l.Token)
 	}
-	for _, l := range c.leaders[i].watch.ToRevoke(tokens, c.fastClock()) {
+	for _, l := range c.leaders[i].timers.ToRevoke(tokens, c.fastClock()) {
 		c.send(packet{kind: revoke, holder: int8(l.Node), leader: int8(i), lease: l})
 	}
 }
@@ -277,7 +277,7 @@ func (c *cluster) write(f packet, i int) {
 
 // expire proposes EXPIRE for the leases that are due according to leader i.
 func (c *cluster) expire(i int) {
-	w := c.leaders[i].watch
+	w := c.leaders[i].timers
 	for _, token := range w.ToExpire(c.fastClock()) {
 		c.arrive(packet{kind: expired, leader: int8(i), lease: Lease{Token: token}})
 	}
@@ -287,10 +287,10 @@ func (c *cluster) expire(i int) {
 func (c *cluster) changeLeader() {
 	c.left.changes--
 	c.term++
-	l := leader{c.term, NewWatch()}
-	l.watch.BecameLeader(slices.Collect(c.table.All()), c.fastClock())
+	l := leader{c.term, NewTimers()}
+	l.timers.BecameLeader(slices.Collect(c.table.All()), c.fastClock())
 	if c.bug == newLeaderSkipsWait {
-		for _, x := range l.watch.leases {
+		for _, x := range l.timers.leases {
 			x.since = never
 		}
 	}
@@ -316,7 +316,7 @@ func (c *cluster) nextDeadline() int64 {
 		}
 	}
 	for _, l := range c.leaders {
-		for _, x := range l.watch.leases {
+		for _, x := range l.timers.leases {
 			at((int64((x.since+expiryDelay(x.Length))/ms)*100 + 100) / 101)
 		}
 	}

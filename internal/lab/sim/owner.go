@@ -98,7 +98,7 @@ func (o *owner) start() {
 	if o.boot > 2 { // boot is 1 after the first start, and at least 3 after a stop and another start
 		o.g.w.count(statOwnerRestarted)
 	}
-	o.watch = leases.NewWatch()
+	o.watch = leases.NewTimers()
 	o.alarmAt = 0
 	o.treeCache = company.ChunkCache{}
 	o.load()

@@ -45,7 +45,7 @@ type Lessor struct {
 
 // companyLeases is the lessor's state for one company.
 type companyLeases struct {
-	watch   *leases.Timers // times each lease, and decides when to revoke or expire it
+	timers  *leases.Timers // times each lease, and decides when to revoke or expire it
 	term    uint64         // the term in which this node leads, as the log has recorded it; 0 on a follower
 	queue   leases.Queue   // the tickets of the waiting requests in order of arrival, each with the pages that it needs
 	waiting []*waiter      // requests that wait for leases to end, or for their turn in queue
@@ -151,7 +151,7 @@ func (s *Lessor) wakeUp() {
 func (s *Lessor) stateOf(id message.CompanyID) *companyLeases {
 	t := s.companies[id]
 	if t == nil {
-		t = &companyLeases{watch: leases.NewWatch()}
+		t = &companyLeases{timers: leases.NewTimers()}
 		s.companies[id] = t
 	}
 	return t
@@ -179,10 +179,10 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 	now := s.now()
 	for _, e := range a.Leases {
 		if e.Ended {
-			t.watch.Ended(e.Lease.Token)
+			t.timers.Ended(e.Lease.Token)
 			continue
 		}
-		t.watch.Granted(e.Lease, now)
+		t.timers.Granted(e.Lease, now)
 		if t.term != 0 { // only the leader counts grants
 			s.granted.Add(1)
 		}
@@ -191,10 +191,10 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 	// End any leadership of this node, and begin a new one if the entry names this node.
 	if newTerm {
 		t.term = 0
-		t.watch.SteppedDown()
+		t.timers.SteppedDown()
 		if a.Leader == s.host.ID() {
 			t.term = a.Term
-			t.watch.BecameLeader(all, now)
+			t.timers.BecameLeader(all, now)
 		}
 	}
 	s.wakeUp()
@@ -207,7 +207,7 @@ func (s *Lessor) restored(id message.CompanyID) {
 	}
 	all := s.currentLeases(id)
 	s.mu.Lock()
-	s.stateOf(id).watch.Restored(all, s.now())
+	s.stateOf(id).timers.Restored(all, s.now())
 	s.mu.Unlock()
 	s.refreshFreeze(id)
 }
@@ -344,7 +344,7 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 	s.mu.Lock()
 	t := s.stateOf(w.replica.ID)
 	now := s.now()
-	ok := t.watch.Leads()    // the request may wait only on the leader
+	ok := t.timers.Leads()   // the request may wait only on the leader
 	if ok && w.ticket == 0 { // this is the request's first refusal, so it is not in the queue yet
 		// The refusal has the range that the request needs.
 		first, pages, exclusive := requestedPages(w.request, a.Address, max(a.Size, 1))
@@ -358,7 +358,7 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 		return
 	}
 	t.waiting = append(t.waiting, w)
-	send := t.watch.ToRevoke(tokens, now) // omits the leases for which a REVOKE was sent recently
+	send := t.timers.ToRevoke(tokens, now) // omits the leases for which a REVOKE was sent recently
 	s.mu.Unlock()
 
 	for _, l := range send {
@@ -382,7 +382,7 @@ func (s *Lessor) setTimeLeft(a *message.Message, all []message.Lease) {
 	now := s.now()
 	for i := range all {
 		if t := s.companies[all[i].Company]; t != nil {
-			all[i].LeftMS = t.watch.Left(all[i].Token, now)
+			all[i].LeftMS = t.timers.Left(all[i].Token, now)
 		}
 		if all[i].Mapped {
 			all[i].LeftMS = all[i].LengthMS // its members renew it continuously
@@ -417,7 +417,7 @@ func (s *Lessor) revoke(id message.CompanyID, l leases.Lease) {
 			return // a later request revokes it again, or it times out
 		}
 		s.mu.Lock()
-		s.stateOf(id).watch.Released(l.Token)
+		s.stateOf(id).timers.Released(l.Token)
 		s.mu.Unlock()
 		s.wakeUp()
 	})
@@ -482,10 +482,10 @@ func (s *Lessor) step() time.Duration {
 		r := s.host.Replica(id)
 		leads := r != nil && r.Leads()
 		if leads && t.term != 0 { // t.term is set once this node has applied the entry that records its term
-			for _, token := range t.watch.ToExpire(now) {
+			for _, token := range t.timers.ToExpire(now) {
 				expiries = append(expiries, expiry{r, t.term, token})
 			}
-			if next, ok := t.watch.Next(now); ok {
+			if next, ok := t.timers.Next(now); ok {
 				wait = min(wait, next)
 			}
 		}
@@ -538,7 +538,7 @@ func (s *Lessor) step() time.Duration {
 // mayProceed reports whether the leases that blocked w have ended, and no earlier request conflicts with it. The caller holds
 // Lessor.mu.
 func (t *companyLeases) mayProceed(w *waiter) bool {
-	exists := func(l message.Lease) bool { return t.watch.Knows(l.Token) }
+	exists := func(l message.Lease) bool { return t.timers.Knows(l.Token) }
 	return !slices.ContainsFunc(w.leases, exists) && t.queue.Turn(w.ticket)
 }
 

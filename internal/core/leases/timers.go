@@ -25,11 +25,11 @@ const never = time.Duration(math.MinInt64 / 4)
 // times, from the owner's monotonic clock. A follower also keeps its Timers up to date, but revokes and expires nothing.
 type Timers struct {
 	leads  bool
-	leases map[uint64]*watched // by token
+	leases map[uint64]*timedLease // by token
 }
 
-// watched is a lease with its timers.
-type watched struct {
+// timedLease is a lease with its timers.
+type timedLease struct {
 	Lease
 	since      time.Duration // when the timer started
 	applied    bool          // this owner applied the grant, rather than finding it in a snapshot
@@ -38,33 +38,33 @@ type watched struct {
 	proposedAt time.Duration // when EXPIRE was last proposed
 }
 
-// NewWatch returns an empty Timers for a follower.
-func NewWatch() *Timers { return &Timers{leases: map[uint64]*watched{}} }
+// NewTimers returns an empty Timers for a follower.
+func NewTimers() *Timers { return &Timers{leases: map[uint64]*timedLease{}} }
 
 // Granted starts the timer of a lease whose grant this owner has just applied.
-func (w *Timers) Granted(l Lease, now time.Duration) {
-	w.leases[l.Token] = &watched{Lease: l, since: now, applied: true, revokedAt: never, proposedAt: never}
+func (t *Timers) Granted(l Lease, now time.Duration) {
+	t.leases[l.Token] = &timedLease{Lease: l, since: now, applied: true, revokedAt: never, proposedAt: never}
 }
 
 // Restored records that a snapshot with these leases has replaced the state. Known leases keep their timers, and the timers of
 // the others start now.
-func (w *Timers) Restored(leases []Lease, now time.Duration) {
-	next := make(map[uint64]*watched, len(leases))
+func (t *Timers) Restored(leases []Lease, now time.Duration) {
+	next := make(map[uint64]*timedLease, len(leases))
 	for _, l := range leases {
-		next[l.Token] = w.leases[l.Token]
+		next[l.Token] = t.leases[l.Token]
 		if next[l.Token] == nil {
-			next[l.Token] = &watched{Lease: l, since: now, revokedAt: never, proposedAt: never}
+			next[l.Token] = &timedLease{Lease: l, since: now, revokedAt: never, proposedAt: never}
 		}
 	}
-	w.leases = next
+	t.leases = next
 }
 
 // BecameLeader records that this owner has applied its own TERM entry, at which point the state had these leases. The timers of leases
 // whose grants it did not apply restart now (LEASE13).
-func (w *Timers) BecameLeader(leases []Lease, now time.Duration) {
-	w.Restored(leases, now)
-	w.leads = true
-	for _, x := range w.leases {
+func (t *Timers) BecameLeader(leases []Lease, now time.Duration) {
+	t.Restored(leases, now)
+	t.leads = true
+	for _, x := range t.leases {
 		if !x.applied {
 			x.since = now
 		}
@@ -73,9 +73,9 @@ func (w *Timers) BecameLeader(leases []Lease, now time.Duration) {
 
 // SteppedDown records that this owner is no longer the leader. It forgets what it sent and heard as the leader, but the timers
 // keep running.
-func (w *Timers) SteppedDown() {
-	w.leads = false
-	for _, x := range w.leases {
+func (t *Timers) SteppedDown() {
+	t.leads = false
+	for _, x := range t.leases {
 		x.revokedAt = never
 		x.released = false
 		x.proposedAt = never
@@ -83,22 +83,22 @@ func (w *Timers) SteppedDown() {
 }
 
 // Leads reports whether this owner is the leader, and so may revoke and expire leases.
-func (w *Timers) Leads() bool { return w.leads }
+func (t *Timers) Leads() bool { return t.leads }
 
 // Ended records that the entry that ends a lease has been applied.
-func (w *Timers) Ended(token uint64) { delete(w.leases, token) }
+func (t *Timers) Ended(token uint64) { delete(t.leases, token) }
 
 // Knows reports whether a lease exists, according to the entries that this owner has applied.
-func (w *Timers) Knows(token uint64) bool { return w.leases[token] != nil }
+func (t *Timers) Knows(token uint64) bool { return t.leases[token] != nil }
 
 // ToRevoke returns the leases among tokens for which the caller must send REVOKE now. It omits those for which one was sent within
 // RetryInterval, and those that can already be expired.
-func (w *Timers) ToRevoke(tokens []uint64, now time.Duration) (send []Lease) {
-	if !w.leads {
+func (t *Timers) ToRevoke(tokens []uint64, now time.Duration) (send []Lease) {
+	if !t.leads {
 		return nil
 	}
 	for _, token := range tokens {
-		if x := w.leases[token]; x != nil && !x.expirable(now) && now-x.revokedAt >= RetryInterval {
+		if x := t.leases[token]; x != nil && !x.expirable(now) && now-x.revokedAt >= RetryInterval {
 			x.revokedAt = now
 			send = append(send, x.Lease)
 		}
@@ -107,23 +107,23 @@ func (w *Timers) ToRevoke(tokens []uint64, now time.Duration) (send []Lease) {
 }
 
 // Released records that the holder of a lease has permanently stopped using it (LEASE15).
-func (w *Timers) Released(token uint64) {
-	if x := w.leases[token]; x != nil && w.leads {
+func (t *Timers) Released(token uint64) {
+	if x := t.leases[token]; x != nil && t.leads {
 		x.released = true
 	}
 }
 
 // expirable reports whether the leader may expire the lease (LEASE13, LEASE14).
-func (x *watched) expirable(now time.Duration) bool {
+func (x *timedLease) expirable(now time.Duration) bool {
 	return x.released || now-x.since >= expiryDelay(x.Length)
 }
 
 // ToExpire returns the sorted tokens for which the caller must propose EXPIRE now.
-func (w *Timers) ToExpire(now time.Duration) (tokens []uint64) {
-	if !w.leads {
+func (t *Timers) ToExpire(now time.Duration) (tokens []uint64) {
+	if !t.leads {
 		return nil
 	}
-	for token, x := range w.leases {
+	for token, x := range t.leases {
 		if x.expirable(now) && now-x.proposedAt >= RetryInterval {
 			x.proposedAt = now
 			tokens = append(tokens, token)
@@ -135,12 +135,12 @@ func (w *Timers) ToExpire(now time.Duration) (tokens []uint64) {
 
 // Next returns how long it will be until ToExpire has a token to return, unless Released is called first. It returns false if there
 // are no leases or this owner is not the leader.
-func (w *Timers) Next(now time.Duration) (time.Duration, bool) {
-	if !w.leads || len(w.leases) == 0 {
+func (t *Timers) Next(now time.Duration) (time.Duration, bool) {
+	if !t.leads || len(t.leases) == 0 {
 		return 0, false
 	}
 	next := time.Duration(math.MaxInt64)
-	for _, x := range w.leases {
+	for _, x := range t.leases {
 		at := x.since + expiryDelay(x.Length)
 		if x.released {
 			at = now
@@ -151,8 +151,8 @@ func (w *Timers) Next(now time.Duration) (time.Duration, bool) {
 }
 
 // Left returns the most milliseconds that remain until this owner would expire a lease, or 0 if the lease is unknown.
-func (w *Timers) Left(token uint64, now time.Duration) uint64 {
-	x := w.leases[token]
+func (t *Timers) Left(token uint64, now time.Duration) uint64 {
+	x := t.leases[token]
 	if x == nil || x.expirable(now) {
 		return 0
 	}

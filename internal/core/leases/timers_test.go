@@ -14,8 +14,8 @@ func shared(token, length uint64) Lease {
 
 // LEASE13: the leader waits 101% of the length, from when it applied the grant, or from its TERM entry if it found the lease in a
 // snapshot.
-func TestWatchExpiryTimes(t *testing.T) {
-	w := NewWatch()
+func TestTimersExpiryTimes(t *testing.T) {
+	w := NewTimers()
 	w.Granted(shared(1, 1000), 100*ms)
 	w.Restored([]Lease{shared(1, 1000), shared(2, 1000)}, 150*ms)
 	if got := w.ToExpire(time.Hour); got != nil || w.ToRevoke([]uint64{1}, 0) != nil {
@@ -48,8 +48,8 @@ func TestWatchExpiryTimes(t *testing.T) {
 }
 
 // LEASE14: a holder's reply to REVOKE allows an early EXPIRE. REVOKE is repeated at most once per RetryInterval.
-func TestWatchRevokes(t *testing.T) {
-	w := NewWatch()
+func TestTimersRevoke(t *testing.T) {
+	w := NewTimers()
 	w.BecameLeader(nil, 0)
 	for token := range uint64(3) {
 		w.Granted(shared(token+1, 1000), 0)
