@@ -2,7 +2,7 @@ package block
 
 import "dmalloc/message"
 
-// Check verifies BLOCK1 to BLOCK3 and BLOCK6 in O(n log n) time. It is for tests and for validating a loaded state.
+// Check verifies BLOCK1 to BLOCK4 and BLOCK6 in O(n log n) time. It is for tests and for validating a loaded state.
 func (s *Space) Check() error {
 	violation := func(format string, args ...any) error {
 		return message.Errorf(message.Internal, "block: "+format, args...)

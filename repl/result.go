@@ -91,7 +91,7 @@ func milliseconds(d time.Duration) float64 {
 	return math.Round(float64(d)/float64(time.Millisecond)*100) / 100
 }
 
-// WriteJSON prints the one line of a command that succeeded (REPL1).
+// WriteJSON prints the one line of a command that has a result, which may include a failure (REPL1).
 func WriteJSON(w io.Writer, cmd string, r Result, took time.Duration) error {
 	if r.PrintedJSON {
 		return nil

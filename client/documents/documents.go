@@ -213,30 +213,32 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 		return e, nil
 	}
 
-	// Write it, if the document is still at the version that was read. Even a put without a condition needs that one, because
-	// value was derived from that version. put repeats the attempt if it fails.
+	// value was derived from the version that was read, so it may replace only that version, even if the caller has set no
+	// condition. If another writer came between, put repeats the attempt, unless the caller has asked for a specific version.
+	condition := ifVersion
 	switch {
-	case st.InTx(ctx): // the transaction already checks that
-		ifVersion = kv.AnyVersion
+	case st.InTx(ctx): // the transaction already checks the version that it has read
+		condition = kv.AnyVersion
 	case ifVersion == kv.AnyVersion:
-		ifVersion = current.Version
+		condition = current.Version
 	}
-	if ifVersion == kv.ExistingVersion {
+	if condition == kv.ExistingVersion {
 		// Not any version will do, because the new value contains the edit history of the version that was read.
 		set := message.Item{Kind: message.SetKey, Key: x.key, Value: documentType, Data: value}
 		e.Rev, _, err = st.SwapExisting(ctx, x.company, x.Schema, current.Version, set)
 	} else {
-		e.Rev, err = st.Put(ctx, x.Schema, x.key, value, documentType, ifVersion)
+		e.Rev, err = st.Put(ctx, x.Schema, x.key, value, documentType, condition)
 	}
 	if message.CodeOf(err) == message.Conflict && !st.InTx(ctx) && !errors.Is(err, kv.ErrConcurrentChange) {
-		err = x.conflictError(e.Rev, ifVersion) // after a conflict, e.Rev is the current version
+		err = x.conflictError(e.Rev, condition) // after a conflict, e.Rev is the current version
 	}
 	if err != nil {
 		return e, err
 	}
 
-	// A version that is not newer than the one that was read belongs to an earlier attempt. If it is the very version that was
-	// read, then old is what that attempt has stored.
+	// A new write gets a newer version than the one that was read. So any other version is the stored reply to an earlier attempt.
+	// If it is the very version that was read, then old is what that attempt has stored, and its hash is the exact answer. If it
+	// is older, that content has been overwritten, and the hash of next is the best that is known.
 	if mayRepeat && existed && e.Rev <= current.Version {
 		e.Repeated = true
 		if e.Rev == current.Version {
@@ -257,10 +259,12 @@ func (dc *DocumentClient) EditDocument(
 	if e.ID == "" {
 		named := *e
 		named.ID = NewDocumentID()
-		named.Fresh = true           // the ID is new, so this cannot be a duplicate of an old edit
 		if dc.store.MayRepeat(ctx) { // a retry finds the first attempt's report under this ID
 			named.ID = idsForKeyedRequest(dc.store)()
 		}
+		// The document's history need not rule out a duplicate. A random ID has never been used, and the retry of a keyed
+		// request is recognized by its key before the edit is merged.
+		named.Fresh = true
 		e = &named
 	}
 	return dc.write(ctx, name,

@@ -112,6 +112,9 @@ func (a *acquisition) leave(ctx context.Context, q *queue, w *waiter) {
 }
 
 // wait queues for the lock until it gets it, Options.Wait has passed, or ctx ends.
+//
+// Each pass of its loop ends in a sleep. A waiter that is not the first sleeps until its turn. The first waiter sleeps only after it,
+// or its predecessor, has found the lock held (q.blocked). compete has then subscribed q.changes, which wakes it.
 func (a *acquisition) wait(ctx context.Context) (Info, error) {
 	q, w, err := a.join(ctx)
 	if err != nil {
@@ -128,7 +131,7 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 
 	turn := w.first             // closed when this waiter becomes the first, and then set to nil
 	var changed <-chan struct{} // reports changes of the lock; nil until this waiter is the first
-	holderChecked := false      // whether checkHolder has had its chance since the last refusal
+	holderIsNews := true        // the holder is checked on joining the queue, and after each refusal
 	for {
 		if turn != nil && isClosed(turn) {
 			turn = nil
@@ -143,13 +146,15 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 				return got, err
 			}
 			a.announce(held.Info)
-			holderChecked = false
+			holderIsNews = true
 		}
-		// Read the holder if the caller still wants to be told of it, or if a waiter may be a retry of the holder's own request.
-		if !holderChecked && (a.Waiting != nil || a.shared.hasKeyed(q)) {
+
+		// The check costs a read, and has two uses. A waiter that has sent no request learns whom it waits for. And a keyed waiter
+		// may be a retry of the holder's own request, whose ID is not in the refusal.
+		if holderIsNews && (a.Waiting != nil || a.shared.hasKeyed(q)) {
 			a.checkHolder(ctx, q)
 		}
-		holderChecked = true
+		holderIsNews = false
 
 		if isFirst {
 			changed = q.changes.C
@@ -159,7 +164,10 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 		case <-changed:
 			// Try again even if the lock has only passed to another holder. A distant client may never see a busy lock free, so
 			// it has to queue at the leader again.
-			a.sawFree = !q.changes.Held() // if so, the next request goes ahead of those that the leader has queued
+			//
+			// If the lock is free, the next request goes ahead of those that the leader has queued. That is fair, because this
+			// client has already waited through the leader's queue once.
+			a.sawFree = !q.changes.Held()
 			q.blocked = false
 		case token := <-w.granted: // checkHolder has found that another attempt at this request holds the lock
 			return a.won(token, a.begin), nil

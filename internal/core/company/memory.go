@@ -19,7 +19,9 @@ import (
 //	state Part       a block of another company's allocation. Only a request with the flag PartOf may access it.
 //	state Tabled     an arena, which holds the values of keys
 //
-// A record that is not live belongs to no user yet, or no longer: it is a preallocated block of a run, or waits for its name.
+// A record is live if a user may own it. One that still waits for its name is not. Neither are most blocks of a run, which is a
+// series of blocks that were preallocated for a node (run.go). The exception is an open block. The node may hand that out without
+// asking the company, and reports later whether it has, so an open block counts as live.
 
 // outOfMemory returns the refusal that sends a client to another company. Value is the largest size available here. Users see the
 // text only if they ask a company directly; otherwise the client reports where space is left.
@@ -33,8 +35,11 @@ func (c *Company) outOfMemory(e *entry, size uint64) Result {
 const referred = "a newer dmalloc client began this request; retry it with that version"
 
 // isReferral reports whether m is a referral: an allocation whose client has chosen another company, and asks this one only to remember
-// the choice for its retries. The address in its one block identifies that company. It is too late for a referral if an earlier
-// attempt has allocated here, and still waits for its name.
+// the choice for its retries. The address in its one block identifies that company. apply.go checks this before it calls malloc, and
+// answers Elsewhere.
+//
+// Only a request that any company could serve (evicted.Allocates) can be a referral. It is too late for one if an earlier attempt
+// has allocated here, and still waits for its name.
 func (c *Company) isReferral(e *entry, m *message.Message) bool {
 	if len(m.Blocks) != 1 || !evicted.Allocates(m) || e.format < message.ReferralFormat {
 		return false
@@ -115,8 +120,9 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		}
 	}
 
-	// An open block belongs to a run, and its node has not yet reported whether it handed the block out. FREE waits a while for
-	// that report. After that it erases the block, but the run keeps the address.
+	// Only the run's node knows whether it has handed an open block out, and so whether this FREE is valid or a double free. FREE
+	// is refused with Busy until the node's report arrives or is overdue. In that last case it erases the block. But the run keeps
+	// the address, because the node may still hand it out, and it must not have two users.
 	if r.mark == open {
 		if refused := c.checkReportOverdue(r); refused != nil {
 			return *refused

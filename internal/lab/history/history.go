@@ -35,7 +35,8 @@ func (k Key) String() string {
 	return fmt.Sprintf("allocation table, part %d", k.ID)
 }
 
-// Action is what a call did.
+// Action is what a call did. The actions from Save on occur only in histories for CheckObject (object.go), which also models
+// expiry and snapshots. A lock is such an object: it is a cell that holds its token, or 0 while it is free.
 type Action uint8
 
 const (
@@ -50,8 +51,8 @@ const (
 	Lease // the client's node was granted a lease
 	Loss  // a node may have lost absorbed writes; added by Losses, not called by a client
 
-	// Save takes snapshot number Old, in which the object has the value Got. If the call is Blind, that value was not read. If
-	// it is Unknown, the snapshot may hold anything.
+	// Save takes snapshot number Op.Old, in which the object has the value Op.Got. With Op.Blind, that value was not read. With
+	// Op.Unknown, the snapshot may hold anything.
 	Save
 	// Restore restores snapshot number Arg. At the same instant it takes an undo snapshot, which Old and Got describe
 	// as for Save.
@@ -73,8 +74,8 @@ type Op struct {
 	Do     Action
 	Addr   message.Addr // the cell, the freed block, or the result of a malloc
 	Size   uint64       // bytes in the cell or allocation
-	Arg    uint64       // what is written, swapped in or added
-	Old    uint64       // what a swap expects
+	Arg    uint64       // what is written, swapped in or added; for a Restore, the snapshot that is restored
+	Old    uint64       // what a swap expects; for a Save or a Restore, the snapshot that is taken
 	Call   int64        // stamps of the recorder, in nanoseconds
 	Return int64        // Forever if it is unknown
 	Mapped bool         // the cell is in shared memory
@@ -88,9 +89,10 @@ type Op struct {
 	Expires  [2]int64
 	Blind    bool // the reply does not say what the cell held
 	Optional bool // the call either took effect before Return, or never does
-	Reissues bool // for a Restore: the cluster replaces a restored value other than 0 by one that it chooses
-	// Raced marks a pair of calls with the same Call stamp. One is a lock request that was refused after several attempts. The
-	// other is optional and stands for an earlier attempt that arrives late, so it can take effect only after the refusal.
+	Reissues bool // for a Restore: the cluster replaces a restored value other than 0, as it gives a held lock a new token
+	// A client that has sent a lock request several times may be refused, while an earlier attempt is still in the network and
+	// may yet win the lock. That is recorded as two calls with Raced set: the refusal, and an Optional call that can take effect
+	// only after it. The checker pairs them by their equal Call stamps.
 	Raced  bool
 	Before int64 // if not 0, the call can take effect only before the Restore whose Call stamp this is
 
@@ -111,7 +113,7 @@ type Op struct {
 	Sure     bool           // a Loss that certainly happened: what was not flushed by then never will be
 }
 
-// Changes reports whether the call can modify the heap.
+// Changes reports whether the call is a client's change of one object. Restore and Discard act on the whole heap, and do not count.
 func (o Op) Changes() bool {
 	switch o.Do {
 	case Write, Swap, Add, Malloc, Free, Update, Renew:
@@ -158,7 +160,7 @@ const (
 	groupMalloc    = "malloc"
 )
 
-// String formats the call and its result.
+// String formats the call and its result. object.go formats the actions that only CheckObject knows.
 func (o Op) String() string {
 	var b strings.Builder
 	switch o.Do {
