@@ -116,22 +116,12 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 		return s.rewriteIfDamaged(n, e, p)
 	}
 
-	// The new chunk refers to each of its children.
-	for _, child := range names {
-		e, found, err := s.entry(child)
-		if err != nil {
-			return err
-		}
-		if !found {
-			return message.Errorf(message.Internal, "IMAGE4: snapshot chunk %s refers to missing chunk %s", n, child)
-		}
-		// If the draft has a reference to the child, the new chunk takes it over. Otherwise it needs a new one.
-		if !d.takeRef(child) {
-			e.count++
-			s.dirtyEntries[child] = e
-		}
+	// Do everything that can fail before any reference changes. A reference from a parent that was never stored would keep its
+	// child forever.
+	children, err := s.childEntries(n, names)
+	if err != nil {
+		return err
 	}
-
 	if s.packs.bufferFull() { // the next add writes to the disk
 		if err := s.checkFreeSpace(); err != nil {
 			return err
@@ -141,10 +131,36 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 	if err != nil {
 		return fmt.Errorf("write a snapshot: %w", err)
 	}
+
+	// If the draft has a reference to a child, the new chunk takes it over. Otherwise it needs a new one.
+	for _, child := range names {
+		if !d.takeRef(child) {
+			e := children[child]
+			e.count++
+			children[child] = e // names may list the child again
+			s.dirtyEntries[child] = e
+		}
+	}
 	s.packs.updateLive(at, true) // counts the body as live
 	d.addRef(n, entry{location: at, kind: p.Kind, size: uint64(len(p.Body))})
 	d.added += uint64(len(p.Body))
 	return s.commitIfLarge()
+}
+
+// childEntries returns the index entries of a parent's children, which must all exist. s.mu is held.
+func (s *Store) childEntries(parent image.Name, names []image.Name) (map[image.Name]entry, error) {
+	entries := make(map[image.Name]entry, len(names))
+	for _, child := range names {
+		e, found, err := s.entry(child)
+		if err != nil {
+			return nil, err
+		}
+		if !found {
+			return nil, message.Errorf(message.Internal, "IMAGE4: snapshot chunk %s refers to missing chunk %s", parent, child)
+		}
+		entries[child] = e
+	}
+	return entries, nil
 }
 
 // Commit durably stores the roots and value under a label, replacing the label's previous contents, and ends the draft.

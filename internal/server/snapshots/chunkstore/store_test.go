@@ -352,6 +352,50 @@ func TestFreeSpaceReserve(t *testing.T) {
 	checkConsistent(t, s)
 }
 
+// parentHook is a draft that calls a function before it adds a chunk that has children.
+type parentHook struct {
+	*Draft
+	beforeParent func()
+}
+
+func (h parentHook) Put(n image.Name, p image.Piece) error {
+	if children, _ := p.Names(); len(children) > 0 { // Draft.Put reports the error
+		h.beforeParent()
+	}
+	return h.Draft.Put(n, p)
+}
+
+// CHUNKSTORE1: if a parent finds no space, aborting the draft releases its children.
+func TestParentWithoutSpace(t *testing.T) {
+	free := uint64(1 << 40)
+	s, err := Open(Config{Dir: "store", Files: vfs.NewMem(), Free: func() uint64 { return free }, ReservedBytes: 1 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := s.Draft()
+	fillDisk := func() {
+		// The free space is checked only when the write buffer is full, so fill that with chunks that nothing refers to.
+		filler := image.NewMemory(d)
+		rng := rand.NewChaCha8([32]byte{})
+		for page := uint64(0); !s.packs.bufferFull(); page++ {
+			p := make([]byte, message.PageSize)
+			_, _ = rng.Read(p) // never fails
+			if err := filler.Page(page, p); err != nil {
+				t.Fatal(err)
+			}
+		}
+		free = 1 << 20
+	}
+
+	if _, err := writePages(parentHook{d, fillDisk}, 1); message.CodeOf(err) != message.OutOfMemory {
+		t.Fatalf("writePages() on a full disk = %v, want out_of_memory", err)
+	}
+	if err := d.Abort(); err != nil {
+		t.Fatal(err)
+	}
+	checkConsistent(t, s)
+}
+
 // CHUNKSTORE3: bits that flip while the store is closed are detected on reading, and never returned.
 func TestBitFlipsInClosedStore(t *testing.T) {
 	slow.Skip(t)
