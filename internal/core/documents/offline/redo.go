@@ -3,17 +3,24 @@ package offline
 import "dmalloc/internal/core/documents/document"
 
 // Redo reapplies acknowledged edits that the cluster lost when the leader of a live document died. lost holds their annotated
-// changes, oldest first. was is the document with those changes, and current is what the cluster has now. Entries that others
-// have changed since are kept, and reported in the Loss.
+// changes, oldest first. was is the document with those changes, and current is what the cluster has now.
 //
-// Entries are compared by their sigs, which change whenever an entry does. The Was of a change is the sig that its writer saw. A
-// document.Met records a conflict, and its Refused says that the other writer's entry was kept.
+// Redo is a three-way merge. For each entry that the lost changes affect, it compares three versions by their sigs:
+//
+//	base    what the writer saw before its first lost change; that change has the sig in Was
+//	mine    the entry in was, which is the result of all lost changes
+//	theirs  the entry in current
+//
+// If theirs is still the base, Redo restores mine. If others have changed or removed the entry, their change stays, and the Loss
+// reports the conflict. For example, the lost edits changed an entry from A to B and then to C. If the cluster has A, the result
+// has C. If it has D, the result keeps D, and Loss.Met has an element with Refused set.
+//
+// Only the content of entries is checked for conflicts. Links and moves are repeated even if others have changed them since.
 func Redo(lost []document.Change, was, current *document.Document) (*document.Document, Loss) {
 	next := current
 	var loss Loss
 
-	// Restore the links to other documents (Head and Next). Also find the first lost change of each entry, which says what the
-	// writer saw.
+	// Restore the links to other documents (Head and Next). Also find the first lost change of each entry, which names the base.
 	first := map[string]*document.Change{}
 	var ids []string
 	for i := range lost {
@@ -39,7 +46,7 @@ func Redo(lost []document.Change, was, current *document.Document) (*document.Do
 		switch {
 		case from < 0 && at < 0: // neither document has it
 		case from < 0: // the lost edits removed it
-			// Remove it again, unless others have changed it since the writer saw it.
+			// Remove it again, unless others have changed it. An entry that the lost edits also inserted has no base to compare.
 			if theirs := next.Entries[at]; c.Kind == document.Insert || theirs.Sig == c.Was {
 				next = next.Delete(id)
 			} else {

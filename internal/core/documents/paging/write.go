@@ -40,7 +40,10 @@ func Hash(stored []byte) string {
 }
 
 // SameContent reports whether a pager has pushed the same document that it accepted, with or without the IDs of its entries.
-// Both are stored documents, or nil.
+// Both arguments are stored documents, or nil.
+//
+// The broker calls it when a push has changed the document before the broker could store an accepted write. If the content is the
+// same, that push was the result of the write, and the broker need not ask the pager again.
 func SameContent(accepted, pushed []byte) bool {
 	x, _ := Parse(accepted)
 	y, _ := Parse(pushed)
@@ -51,8 +54,8 @@ func SameContent(accepted, pushed []byte) bool {
 		return true
 	}
 
-	// If the pager pushed the document without IDs, Supply has derived them from the content. Do the same here, and compare
-	// again.
+	// If the pager pushed the entries without IDs, Supply has derived their IDs from their content. Derive the IDs of the
+	// accepted entries in the same way, and compare again.
 	for i := range x.Entries {
 		x.Entries[i].ID = ""
 		x.Entries[i].Sig = ""
@@ -132,7 +135,10 @@ func Replace(body []byte, id string, cached, proposed []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	var history []byte // the stored document whose history of edits is kept; proposed has the client's edit in it (PAGING2)
+	// Besides its content, the result needs a history of edits, by which a retried edit is recognized. The history comes from
+	// proposed, which already includes the client's edit (PAGING2). Without a proposal it comes from cached. The loop visits
+	// proposed last for that reason.
+	var history []byte // the stored document that supplies the history
 	for _, stored := range [][]byte{cached, proposed} {
 		was, err := Parse(stored)
 		if err != nil {

@@ -202,6 +202,9 @@ func (pool *Pool) sorted() []*sizeClass {
 
 // Due returns the requests to send now, and the time until another can become due without a new event. For each size, it first
 // collects the Claim or Settle of each run, and then decides whether to reserve another run.
+//
+// A size can have several runs, because the next one is reserved before the current one is used up. Only the first run that has
+// blocks left may open more of them.
 func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	wait = idleTimeout
 	wakeAt := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) } // shortens wait so that it ends by t
@@ -212,7 +215,7 @@ func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	for _, c := range pool.sorted() {
 		busy := c.used && now-c.lastTake < Burst
 		left := 0     // blocks that the runs can still hand out
-		first := true // all runs before r are used up, so r is the one that Take needs
+		first := true // stays true until the loop has passed a run that has blocks left
 		for _, r := range c.runs {
 			if r.settling {
 				continue
@@ -246,7 +249,7 @@ func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 			continue
 		}
 		c.inFlight = true
-		pool.slots[pool.freeSlot()] = true // reserved for the requested run
+		pool.slots[pool.freeSlot()] = true // reserved for the requested run; Gave finds it again with pendingSlot
 		asks = append(asks, Ask{Kind: Run, Size: c.size, Count: uint64(pool.runLength)})
 	}
 	return asks, wait
@@ -281,8 +284,8 @@ func (pool *Pool) dueForRun(
 	canOpenMore := r.end < len(r.blocks)
 	hasUnclaimed := r.handed > r.claimed
 
-	// The first case that applies wins: close, open more, report, wait to report, settle. Every Claim also reports the blocks that
-	// were handed out, so the first two cases make the third unnecessary.
+	// The first case that applies wins. In order, the cases close the run, open more blocks, report the blocks that were handed
+	// out, wait to report them, and settle the run. A Claim that closes or opens blocks includes that report too.
 	switch {
 	case r.mustClose || idleButOpen:
 		r.end = r.handed // RUN1: stop handing out the blocks that are being closed
@@ -417,11 +420,11 @@ func (pool *Pool) Done(a Ask, o Outcome, end uint64, now time.Duration) {
 // applyClaim records a successful Claim. The company now has the blocks below end open.
 func (pool *Pool) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now time.Duration) {
 	r.claimed = max(r.claimed, int(a.Handed))
-	r.unclaimedSince = now
+	r.unclaimedSince = now // blocks that were handed out while the Claim was in flight count as unclaimed from now
 	r.maxEnd = int(min(end, uint64(len(r.blocks))))
 	closedRun := a.Handed == a.End // the Claim left no block open
 	if closedRun {
-		// Nothing has been handed out since the Claim was sent.
+		// Take has had no open block since the Claim was sent, so the company knows of every block that was handed out.
 		r.end = r.handed
 		r.mustClose = false
 	} else {
@@ -433,11 +436,13 @@ func (pool *Pool) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, no
 	}
 }
 
-// CloseAll makes Due claim every block that was handed out, and close all runs. Closing reports whether that is still in progress.
+// CloseAll makes Due claim every block that was handed out, and close all runs. A company treats an open block as allocated, so
+// it knows exactly which blocks are in use only when the run is closed (RUN3). The Allocator of package holder calls CloseAll
+// when it is asked to report its blocks, and then waits until Closing is false.
 func (pool *Pool) CloseAll(now time.Duration) {
 	pool.lastCloseAll = now
 	for _, c := range pool.classes {
-		c.mustClose = c.inFlight
+		c.mustClose = c.inFlight // a run that has been requested will arrive with open blocks
 		for _, r := range c.runs {
 			if !r.settling && (r.handed > r.claimed || r.maxEnd > r.handed) {
 				r.mustClose = true
@@ -481,7 +486,7 @@ func (pool *Pool) unclaimedRunOf(a message.Addr) *reservation {
 }
 
 // Handed reports whether block a was handed out but not yet claimed. If so, it returns the number of its run, and how many blocks
-// of that run are handed out.
+// of that run are handed out. A FREE of the block carries these numbers, and so also acts as a Claim (RUN7).
 func (pool *Pool) Handed(a message.Addr) (number, handed uint64, ok bool) {
 	r := pool.unclaimedRunOf(a)
 	if r == nil {

@@ -9,6 +9,19 @@ import (
 	"dmalloc/message"
 )
 
+// This file evaluates the items that nodes copy outside of Raft, such as snapshots. Each company has a share of an item, and the
+// company's owners store that share. A node reports only what it lacks, so any other owner that is alive is taken to have a copy.
+//
+// A reported shortage is in one of these conditions (see message.MissingCopies):
+//
+//	Recent     the item is new, and the node's copy is not due yet
+//	Copying()  the copy is due, and the node is fetching it
+//	Error      the node cannot fetch it
+//	Lost       no node has a copy
+//
+// The shortages answer two questions: whether the cluster is degraded (evaluator.copies), and whether a node's files may be
+// discarded (Report.Needs).
+
 // LostSnapshotAdvice says what to do about a snapshot that has no complete copy. Removal comes last, because the nodes together may
 // still be able to read all of it.
 const LostSnapshotAdvice = "try `snap save ID FILE`, then run `snap load FILE` with that file or a backup; " +
@@ -19,7 +32,7 @@ type shortage struct {
 	*message.MissingCopies
 	item   string
 	node   message.NodeID
-	copies int // how many reachable owners have the item's rarest part; a former owner may have a further copy
+	copies int // the fewest reachable copies of any share that the node lacks; a former owner may have a further one
 }
 
 // findShortages combines the nodes' reports of their missing copies. A node whose program reports none counts as complete.
@@ -39,7 +52,8 @@ func (ev *evaluator) findShortages() (all []shortage) {
 		}
 	}
 
-	// Count the copies of each item that are left on reachable nodes.
+	// Count the copies that are left on reachable nodes. An item that is replicated by quorums lists no companies. Its count
+	// stays at MaxInt, so it never appears to have too few copies.
 	for i, s := range all {
 		for _, c := range s.Companies {
 			holders := slices.DeleteFunc(ring.SnapshotNodes(ev.d, c), func(n message.NodeID) bool {
@@ -52,8 +66,8 @@ func (ev *evaluator) findShortages() (all []shortage) {
 	return all
 }
 
-// describe names the items of the shortages that selected accepts, as in "snapshot 7c01e2aa and 2 more". It also returns the
-// first of those shortages. The text is empty if there is none.
+// describe names the items of the shortages for which selected returns true, as in "snapshot 7c01e2aa and 2 more". It also
+// returns the first of those shortages. The text is empty if there is none.
 func (r Report) describe(selected func(shortage) bool) (items string, first shortage) {
 	seen := map[string]bool{}
 	// Go backward, so that the last shortage assigned to first is the earliest one.
@@ -106,8 +120,8 @@ func (r Report) Copying(id message.NodeID) string {
 
 // Needs says why a node's files must not be discarded yet, or returns "" (HEALTH8). stuck means that waiting will not help.
 func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
-	// A drained node is a leaving one that has no replica left. It may still have parts of snapshots, so it must wait if no owner
-	// of some company can say whether it has its own copies.
+	// A drained node is a leaving one that has no replica left, but it may still have shares of snapshots. If no owner of some
+	// company answers, nothing confirms that those owners have their copies, so the drained node must keep its files.
 	for _, c := range r.Companies {
 		if r.Cluster.Snapshots > 0 && len(c.Missing) == len(c.Owners) && slices.Contains(r.drained, id) {
 			return fmt.Sprintf("no owner of company %s is reachable to confirm its copies; run `status` for advice", c.ID), true

@@ -24,15 +24,19 @@ type Domain struct {
 	crowded bool
 }
 
-// criticalDomains finds the zones and hosts that the cluster cannot lose (HEALTH9).
+// criticalDomains finds the zones and hosts that the cluster cannot lose (HEALTH9). Such a domain is called critical.
+//
+// For example, a company with three owners can spare one, so a zone that has two of them is critical. That zone is also crowded,
+// because a better placement would avoid the risk. The zone of a company's only owner is critical too, but it is not crowded.
 func (ev *evaluator) criticalDomains() []Domain {
-	all, of := ev.domains() // of has, for each node, the indexes in all of its domains
+	all, of := ev.domains() // all[i] contains the node n if i is in of[n]
 	if len(all) == 0 {
 		return nil
 	}
 
-	// check calls mark for each domain that has so many of the replicas that the rest are not a quorum. settled means that the
-	// replicas are not about to be rearranged.
+	// check examines the replicas of one company or register shard. It calls mark for each domain without which they would have
+	// no quorum. settled means that the cluster already has the wanted number or layout of replicas, and is not about to change
+	// it.
 	check := func(replicas []message.NodeID, quorum int, settled bool, mark func(*Domain)) {
 		spare := len(replicas) - quorum // how many replicas may be lost
 		held := map[int]int{}           // replicas in each domain
@@ -98,7 +102,8 @@ func (ev *evaluator) domains() (all []Domain, of map[message.NodeID][]int) {
 	return all, of
 }
 
-// zoneOfHost returns the zone that the nodes on a host were given, or "" if they disagree.
+// zoneOfHost returns the zone that the nodes on a host were given, or "" if they disagree or none has a zone. A node without a
+// zone counts as being in that one, because it fails together with its host.
 func zoneOfHost(nodes []message.Node, host string) (zone string) {
 	for _, n := range nodes {
 		if host != "" && n.Host == host && n.Zone != "" {
@@ -111,11 +116,11 @@ func zoneOfHost(nodes []message.Node, host string) (zone string) {
 	return zone
 }
 
-// placement reports the critical domains. It does not warn about those that the user must expect: one that has all nodes, or one
-// whose data tolerates no failure anyway.
+// placement stores the critical domains in the report, and warns about those that a better placement would avoid. It does not
+// warn about a domain that has all nodes, or one that is not crowded, because the user must expect those to be critical.
 func (ev *evaluator) placement() {
 	m := ev.memory()
-	if m.critical == nil {
+	if m.critical == nil { // no earlier evaluation has cached them
 		m.critical = new(ev.criticalDomains())
 	}
 	ev.report.Cluster.CannotLose = *m.critical

@@ -7,10 +7,24 @@ import (
 	"dmalloc/message"
 )
 
+// This file predicts which companies a further fault would make unavailable. The text that names them is the fault's cost. The
+// shell shows it to the user, and the monkey avoids network faults that have one.
+//
+//	setKillCosts  the cost of losing one node, which the report stores in Node.KillCosts
+//	KillCosts     the cost of losing several nodes at once
+//	CutCosts      the cost of one more network fault
+//
+// Each asks canElect twice: for the cluster as it is, and with the fault. A company that cannot elect a leader now adds no cost.
+//
+// Only setKillCosts knows the topology. A component is a set of nodes that can reach each other, directly or through relays. In
+// the chain 0-1-2, the loss of node 1 leaves the components {0} and {2}. A company that only nodes 0 and 2 own then has no
+// majority, although both are running.
+
 // setKillCosts records, for each node, which companies would lose their majority if it were killed, paused or isolated. If the
 // network is not a full mesh, that includes the loss of the nodes that are reachable only through it.
 func (ev *evaluator) setKillCosts() {
-	now, parts := ev.components(message.NoNode) // the network as it is now, without removing a node
+	// First find what each node costs as an owner, in the network as it is. now has each node's component, and parts counts them.
+	now, parts := ev.components(message.NoNode)
 	lost := map[message.NodeID][]message.CompanyID{}
 	var led []Company // the companies that can elect a leader now
 	for _, c := range ev.report.Companies {
@@ -25,7 +39,7 @@ func (ev *evaluator) setKillCosts() {
 		}
 	}
 
-	// The loss of a node that splits the network can also cost companies that it does not own.
+	// Then add what each node costs as a relay. If its loss splits the network, that can affect companies that it does not own.
 	for i := range ev.report.Nodes {
 		n := &ev.report.Nodes[i]
 		then, partsWithout := ev.components(n.ID)
@@ -96,8 +110,9 @@ func (c Company) serving() []message.NodeID {
 	})
 }
 
-// canElect reports whether some owner of c could be elected if the node without failed. without is message.NoNode to remove no
-// node. cuts are the cut links. components is the first result of evaluator.components, or nil to ignore the topology.
+// canElect reports whether some owner of c could be elected after the failure of one node, which the parameter `without` names.
+// message.NoNode means that no node fails. cuts are the cut links. components is the first result of evaluator.components, or nil
+// to ignore the topology.
 func (c Company) canElect(without message.NodeID, cuts Cuts, components []int) bool {
 	living := slices.DeleteFunc(c.serving(), func(n message.NodeID) bool { return n == without })
 	if components != nil { // treat the links between different components as cut too
@@ -130,9 +145,9 @@ func (c Company) spansComponents(components []int) bool {
 	return false
 }
 
-// components returns the connected components of the network after removing the node without, and their number. part maps each
-// node ID to the first node of its component, or to -1 if the node relays nothing. It is nil for a full mesh, which stays
-// connected.
+// components returns the connected components of the network, and their number. It leaves out the node that the parameter
+// `without` names. part maps each node ID to the first node of its component, or to -1 if the node is down or left out. For a
+// full mesh, the results are nil and 0 whichever node is left out, so no loss appears to split it.
 func (ev *evaluator) components(without message.NodeID) (part []int, parts int) {
 	if len(ev.d.Settings.Topology) == 0 {
 		return nil, 0

@@ -6,9 +6,14 @@ import (
 	"dmalloc/message"
 )
 
-// search finds the smallest sets of nodes whose return satisfies needs, taking the topology into account. Unless the network is
-// a full mesh, a returned node counts only if a path of live nodes connects it to the responding ones. Conversely, a live node
-// that is cut off counts as soon as the returned nodes give it such a path.
+// search finds the smallest sets of nodes whose return satisfies needs, taking the topology into account. exact reports whether
+// the search was exhaustive. For a full mesh, minimalSets does all the work.
+//
+// With a topology, a returned node counts only if a path of live nodes connects it to the responding ones. Conversely, a running
+// node that does not answer (silent) counts as soon as the returned nodes give it such a path. For example, in the chain 0-1-2,
+// let node 0 answer and the others be dead. A company that needs node 2 then gets the set {1, 2}, even if node 1 does not own it.
+//
+// Any node that is down may thus be part of the result, so search tries the subsets of all of them.
 func (ev *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
 	needs = distinct(needs)
 	if len(needs) == 0 || len(ev.d.Settings.Topology) == 0 {
@@ -26,7 +31,7 @@ func (ev *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) 
 	budget := maxSearchSteps
 	for size := 1; size <= len(down); size++ {
 		var found [][]message.NodeID
-		full := false
+		full := false // there are more than maxSets sets of this size
 		forEachSubset(down, size, func(set []message.NodeID) bool {
 			back := ev.reachableWith(set)
 			component := ev.islands(set)
@@ -35,9 +40,10 @@ func (ev *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) 
 				return false
 			}
 
+			// A need is met if enough of its members would respond, and a quorum of them could also reach each other.
 			unmet := func(n need) bool { return !satisfied(n, back) || !joined(n, component) }
 			if slices.ContainsFunc(needs, unmet) {
-				return true
+				return true // try the next subset
 			}
 			full = len(found) == maxSets
 			if !full {
@@ -53,7 +59,8 @@ func (ev *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) 
 		}
 	}
 
-	// Fall back to a search that ignores the topology. It cannot help the needs that lack only a relay, so omit those.
+	// No subset suffices, or the budget is used up. Fall back to a search that ignores the topology. A need with k <= 0 has
+	// enough members and lacks only a relay, which that search cannot find, so omit those needs.
 	needs = slices.DeleteFunc(needs, func(n need) bool { return n.k <= 0 })
 	sets, _ = minimalSets(needs)
 	return sets, false

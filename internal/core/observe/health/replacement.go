@@ -8,14 +8,23 @@ import (
 	"dmalloc/message"
 )
 
+// This file checks that the other nodes have space for the replicas of nodes that fail or leave. It asks the planner (package
+// ring) two questions:
+//
+//	findUnplaced        Does a company need a new replica now, for which no node has space?
+//	warnOfReplacements  Would that happen if one more node, host or zone failed?
+
 // replacesNodes reports whether the cluster replaces dead nodes by itself.
 func (ev *evaluator) replacesNodes() bool {
 	_, enabled := ev.d.Settings.ReplacementDelay()
 	return enabled
 }
 
-// beliefs returns what the planner would believe about the nodes if the unreachable ones stayed away, and those in failed failed
-// too. used is the space that each company occupies.
+// beliefs returns the planner's input for a future in which the unreachable nodes stay away, and the nodes listed in failed are
+// lost too. used is the space that each company occupies.
+//
+// The planner replaces the replicas of a Dead node, and chooses a Down node last for new ones. A node that is starting is about
+// to return, so it does not count as Dead.
 func (ev *evaluator) beliefs(used ring.Usage, failed []message.NodeID) ring.Liveness {
 	away := func(n message.NodeID) bool { return ev.states[n] != "alive" || slices.Contains(failed, n) }
 	return ring.Liveness{
@@ -151,6 +160,7 @@ func (ev *evaluator) needsReplacement(l loss) bool {
 		if 2*left <= len(c.Owners) {
 			return false
 		}
+		// The directory (company 0) takes no capacity, so a new replica of it always fits.
 		affected = affected || (c.ID != 0 && left < len(serving))
 	}
 	return affected

@@ -92,8 +92,11 @@ func (col *Collector) Hear(now int64, p message.Pulse, clock health.Clock) {
 		changes: map[message.CompanyID]changeRate{},
 	}
 
-	// Measure each replica's rate of changes. r.Changes is a running total. The last rate stands until rateWindowMS has passed,
-	// and the measurement starts over if the total has gone down.
+	// Measure each replica's rate of changes from r.Changes, which is a running total. There are three cases:
+	//
+	//   - There is no earlier total, or it was higher. A new period begins, with the rate 0.
+	//   - The current period is shorter than rateWindowMS. It continues, and the last rate stands.
+	//   - Otherwise the period ends. It gives the new rate, and the next one begins.
 	before := col.nodes[p.ID]
 	for _, r := range p.Replicas {
 		c := changeRate{total: r.Changes, at: now}
@@ -243,6 +246,7 @@ func (col *Collector) State(now int64, d *message.Directory) State {
 	v.Report = health.Evaluate(v.View)
 	for _, c := range v.Report.Companies {
 		if c.Leader != nil {
+			// Evaluate names a leader only from that node's own report, so col.nodes has it.
 			v.Changes[c.ID] = col.nodes[*c.Leader].changes[c.ID].perSecond
 			delete(col.ballots, c.ID)
 		} else if r := col.ballots[c.ID]; r != nil && now-r.at <= showVotesMS && r.underWay(c, v.Statuses[r.Asks]) {
@@ -331,7 +335,8 @@ func (v View) leaderlessSince(c message.CompanyID) int64 {
 	return v.AtMS - max(0, shortest)
 }
 
-// roundBytes keeps the seven leading bits of a size. A change of about 1% is not worth an update to every viewer.
+// roundBytes keeps the seven leading bits of a size. Make uses it for a node's memory and free disk space, because a change of
+// about 1% is not worth an update to every viewer.
 func roundBytes(bytes uint64) uint64 {
 	step := uint64(1)
 	for bytes/step >= 128 {
@@ -340,8 +345,8 @@ func roundBytes(bytes uint64) uint64 {
 	return bytes / step * step
 }
 
-// ops returns the user operations per second and their 99th percentile latency. A register operation goes to a majority of the
-// replicas, each of which counts it, so that count is divided by the quorum size.
+// ops returns the cluster's user operations per second, and the highest 99th percentile latency of any node, for Make. A register
+// operation goes to a majority of the replicas, each of which counts it, so that count is divided by the quorum size.
 func (v View) ops() (ops, p99 uint64) {
 	var registers uint64
 	for _, w := range v.Work {

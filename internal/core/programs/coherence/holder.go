@@ -127,8 +127,8 @@ func (h *Holder) Freeze() {
 	})
 
 	// Turn the pages into spares. Revoke shared pages first, because other nodes will soon write them without asking this one.
-	// The state spareFor+n is a spare of which only node n, its recipient, can have a newer version. An exclusive page becomes a
-	// spare for this node itself, because no other node can have a newer version.
+	//
+	// No other node can have a newer version of an exclusive page. Its spare records that by naming this node as the recipient.
 	for _, step := range [][2]State{{Shared, spare}, {Exclusive, spareFor + State(h.self)}} { // from, to
 		Runs(0, len(h.table), h.State, func(first, n int, s State) {
 			if s == step[0] {
@@ -274,23 +274,26 @@ func (h *Holder) protect(m Message) {
 	}
 }
 
-// releaseSpares goes through the pages in h.given, and discards the spare of each that no longer needs one: either the page has
-// returned to this node, or it was sent with a stamp less than before, and so has arrived.
+// releaseSpares discards the spares of pages that this node has given to a writer (h.given), once they are no longer needed. A
+// spare is unnecessary in two cases:
+//
+//   - The page has returned to this node. Its table entry already describes the new copy, and stays as it is.
+//   - The page has reached its recipient, as has every page whose stamp is below the argument before. Its entry becomes Absent.
 func (h *Holder) releaseSpares(before uint64) {
-	if h.KeepSpares { // the node keeps all spares, so there is nothing to release
+	if h.KeepSpares { // the node keeps all spares, so leave nothing for the loop below to release
 		clear(h.given)
 	}
 
 	var batch pageRun // consecutive pages, which are discarded with one call
 	for _, page := range slices.Sorted(maps.Keys(h.given)) {
 		if e := h.table[page]; e.State() >= spare { // it is still a spare, so the page has not returned
-			if e.Stamp() >= before {
+			if e.Stamp() >= before { // it may still be on its way
 				continue
 			}
 			h.setState(page, 1, Absent)
 		}
 		delete(h.given, page)
-		if page != batch.first+batch.n {
+		if page != batch.first+batch.n { // it does not continue the batch, so start another
 			h.forget(batch)
 			batch = pageRun{first: page}
 		}

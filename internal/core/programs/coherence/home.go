@@ -27,7 +27,8 @@ type Log interface {
 	Save(first int, data []byte, then func()) // must not retain data
 }
 
-// firstUse is the number of blank pages that a node gets when it asks for fewer.
+// firstUse is the number of blank pages that a node gets when it asks for fewer. A page is blank if no node has it, and the log
+// has only zeros for it.
 const firstUse = 16
 
 // memberSet is a bit set of indexes into the mapping's Members.
@@ -188,7 +189,9 @@ func (h *Home) Handle(node message.NodeID, m Message) {
 
 // ReleaseSpares tells holders to discard the spares of pages that have arrived (COHERENCE4). The caller calls it periodically.
 func (h *Home) ReleaseSpares() {
-	before := h.stamp + 1 // the lowest stamp of an unfinished transfer; all pages sent earlier have arrived
+	// Find the lowest stamp of an unfinished transfer, or a stamp above all others if there is none. Every page that was sent
+	// with a lower stamp has arrived.
+	before := h.stamp + 1
 	for _, t := range h.transfers {
 		before = min(before, t.stamp)
 	}
@@ -207,8 +210,9 @@ func (h *Home) advance() {
 	}
 }
 
-// serve answers a request or starts a transfer for it. The transfer covers the leading pages that are in the same state. serve
-// returns false if the request has to wait.
+// serve answers a request or starts a transfer for it, and returns false if the request has to wait. The request's first page
+// decides. A transfer covers only the leading pages that are in the same state as that one, and the holder asks again for the
+// rest.
 func (h *Home) serve(w want) bool {
 	p := h.pages[w.first]
 	to := memberSet(1) << w.from
@@ -233,7 +237,8 @@ func (h *Home) serve(w want) bool {
 		return true
 	}
 
-	// A page is blank if no node has it and the log has only zeros for it. The pages that follow are tested only if they equal p.
+	// blank takes the holders from p, the first page. That is valid for a later page too, because the loop below calls blank only
+	// after it has found that page's state to equal p.
 	blank := func(page int) bool { return p.holders == 0 && h.m.Units[h.unit(page)].Blank }
 	if blank(w.first) {
 		// No other node uses blank pages yet, and a program reads them only to write them, so grant several for writing.
@@ -259,6 +264,8 @@ func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 		source = to
 	}
 
+	// A reader joins the holders. A writer becomes the only holder, so the others must drop their copies. The source gets no
+	// Drop, because it is either the writer itself, or gives up its copy when it sends the pages.
 	after := pageInfo{holders: p.holders | to, dirty: p.dirty}
 	mustDrop := memberSet(0)
 	if w.write {

@@ -22,6 +22,7 @@ const (
 // already lent as needed.
 func (h *Home) borrow(r pageRun, loan message.Loan) {
 	borrowable := func(u int) bool {
+		// A recall forbids only the loans above c.Loan. For example, a unit that is recalled to LentToRead may still be read.
 		recalled := func(c message.Recall) bool { return c.First <= u && u < c.End && c.Loan < loan }
 		return !h.locked[u] && h.m.Units[u].Loan < loan && !slices.ContainsFunc(h.recalls, recalled)
 	}
@@ -49,6 +50,12 @@ func (h *Home) borrow(r pageRun, loan message.Loan) {
 // writeBack saves the dirty pages of a range of units in the log and returns the units, one batch of units at a time. A batch
 // goes through the stages below. advanceWriteBacks calls runStage after every event, and moves on to the next stage when it
 // returns true.
+//
+// A stage may end with work still in flight. The stage after it then waits for that work. For example, stageReturn only proposes
+// its log step, and stageUnlock waits until the step has completed.
+//
+// The loans are reduced in two steps. Once the pages are saved, a loan for reading is enough. That loan can end only after the
+// members have dropped their copies, because nodes may hold copies only of lent units (COHERENCE2).
 type writeBack struct {
 	// The task, which Recall or flush sets.
 	next, end  int             // the remaining units are [next, end); next advances with each batch
@@ -172,14 +179,14 @@ func (h *Home) runStage(wb *writeBack) bool {
 }
 
 // lockUnits locks the next batch of units that need work, and reports whether there is one. It skips units that contain a lost
-// page.
+// page. If it returns false, either no units remain (wb.next >= wb.end), or wb must wait until the unit wb.next is unlocked.
 func (h *Home) lockUnits(wb *writeBack) bool {
 	lost := func(u int) bool {
 		_, found := slices.BinarySearch(h.lostUnits, u)
 		return found
 	}
 
-	// Skip to the first unit that needs work.
+	// Skip to the first unit that needs work. Stop at a locked unit too, because its loan is about to change.
 	for ; wb.next < wb.end && !h.locked[wb.next]; wb.next++ {
 		if lost(wb.next) {
 			wb.lost = true
@@ -241,7 +248,7 @@ func (h *Home) invalidateCopies(wb *writeBack, first, end int) {
 		t := h.beginTransfer(pageRun{first, n}, pageInfo{holders: holders &^ wb.invalidate})
 		h.sendAndAwait(t, holders&wb.invalidate, Message{Kind: Drop, First: first, Pages: n}, func([]byte) {
 			h.endTransfer(t)
-			wb.inFlight--
+			wb.inFlight-- // Handle runs this callback for a Done, and calls advance itself afterward
 		})
 	})
 }

@@ -55,8 +55,8 @@ func (m *Memory) Page(i uint64, p []byte) error {
 	return nil
 }
 
-// reuse adds a tree that was written before, if the sink still has it, and reports whether it did. first is its first page. The
-// tree becomes a child of the open tree one level above it.
+// reuse adds a tree that was written before, if the sink still has it, and reports whether it did. first is its first page. This
+// saves hashing the tree's pages again. The tree is complete, so it becomes a child of the open tree one level above it.
 func (m *Memory) reuse(height int, first uint64, name Name) (bool, error) {
 	have, err := m.sink.Have(name)
 	if !have || err != nil {
@@ -147,7 +147,7 @@ func (m *Memory) End() (root Name, nonEmpty bool, err error) {
 		return root, false, nil
 	}
 
-	top := 0 // the height of the root
+	top := 0 // the height of the root: the lowest at which a tree that begins at page 0 reaches the last addition
 	for m.last >= pagesPerSlot(top+1) {
 		top++
 	}
@@ -155,6 +155,7 @@ func (m *Memory) End() (root Name, nonEmpty bool, err error) {
 		return m.open[1].slots[0], true, nil
 	}
 
+	// Finish the open trees below the root from the bottom up, because each adds a child to the next.
 	for h := range top {
 		if err := m.end(h); err != nil {
 			return root, false, err
@@ -251,7 +252,8 @@ func (t *tree) names() (all []Name) {
 
 // PageAt returns page i under root without its trailing zeros, or nil if the page is absent.
 func PageAt(src Source, root Name, i uint64) ([]byte, error) {
-	// Descend from the root. height is that of the parent of the chunk at, so it is 0 when at is a page.
+	// Descend from the root. In each iteration, the variable at names the chunk to read, and height is the height of its parent.
+	// The children of a tree of height 0 are pages, so the descent ends there.
 	height, at := anyHeight, root
 	for {
 		p, err := getOne(src, at)
