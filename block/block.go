@@ -171,9 +171,15 @@ func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
 	return a, err == nil
 }
 
-// TakeAvoiding is like Take, but if the best fit starts on a page boundary and avoid returns true for its address, it takes the
-// last whole pages of that free extent instead of the first. A company uses it to leave space after an allocation that may grow
-// in place. Such an allocation consists of whole pages, so only an address on a page boundary can be in its way.
+// TakeAvoiding is like Take, but keeps out of the way of allocations that may grow in place. avoid reports whether an address
+// directly follows such an allocation. If the best fit is at that address, TakeAvoiding uses the other end of the same free
+// extent:
+//
+//	GGGG............####   before; G may grow, and # is any other allocation
+//	GGGGxx..........####   after Take
+//	GGGG..........xx####   after TakeAvoiding
+//
+// An allocation that may grow consists of whole pages, so avoid is called only for an address on a page boundary.
 func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (message.Addr, bool) {
 	high := s.high
 	a, ok := s.Take(footprint)
@@ -181,15 +187,17 @@ func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (m
 		return a, ok
 	}
 
-	// Undo the allocation, including its effect on the high-water mark, and repeat it at the other end.
+	// Take has chosen an address to avoid. Give the extent back, and take it again below. Give does not lower the high-water
+	// mark, so that is reset separately.
 	if err := s.Give(Extent{a, footprint}); err != nil {
 		return a, ok // cannot happen: the extent has just been taken
 	}
 
-	// If the free extent begins before a, the allocation does not directly follow another one, and may stay where it was.
+	// Move the allocation to the last page boundary in the free extent at which it fits. It keeps its address in two cases: if
+	// the extent has no whole page to move to, or if the extent begins before a, so that a follows no allocation directly.
 	outer, _ := s.Contains(a)
 	if p := outer.Pages(); p.Size > 0 && outer.Addr == a {
-		a = (p.End() - message.Addr(footprint)) &^ (message.PageSize - 1) // the last page boundary at which it still fits
+		a = (p.End() - message.Addr(footprint)) &^ (message.PageSize - 1)
 	}
 	s.high = high
 	s.carve(outer, Extent{a, footprint})
@@ -241,7 +249,8 @@ func (s *Space) validate(x Extent) error {
 	return nil
 }
 
-// TakeAt allocates exactly x. It is for loading or replaying allocations whose addresses are already fixed.
+// TakeAt allocates exactly x, and fails unless all of it is free. It is for callers that have already chosen the address, such as
+// Resize, or one that loads stored allocations.
 func (s *Space) TakeAt(x Extent) error {
 	if err := s.validate(x); err != nil {
 		return err

@@ -29,11 +29,17 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 		return x, false, err
 	}
 
-	// Other clients may create or free the block at any time, so this takes rounds. Each looks up the name, and then either checks
-	// the existing block or allocates a new one. If that is refused, the next lookup tells why: a name that has changed means that
-	// another client interfered, and the round is repeated. An unchanged name makes the refusal final. a is 0 if the name is free.
+	// Each round looks up the name. If the name is in use, the round checks the existing block. If it is free, the lookup returns
+	// the address 0, and the round allocates a new block.
+	//
+	// Other clients may create or free the block between these two steps, so a refusal of the second step is not returned at
+	// once. The next round's lookup decides. If it finds another address, some client has interfered, and the round goes on with
+	// that address. If it finds the same one, the refusal is final.
+	//
+	// For example, the check of the block at address A fails because that has another size. If the next lookup finds A again,
+	// MakeBlock returns that error. If it finds the name free, MakeBlock allocates a block.
 	var previous message.Addr // the result of the last round's lookup
-	var refusal error         // why that round failed
+	var refusal error         // why that round failed; nil if there is no refusal to confirm
 	for {
 		round := idempotency.Subkey(caller{h}, "make block").h // under an idempotency key, each round has its own client ID
 		a, err := round.Named(ctx, o.Name)
@@ -57,11 +63,16 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 		// The round was refused. Look the name up again, because another client may have interfered.
 		previous = a
 		refusal = err
-		// If the cluster ties names to allocations (HasTags), a name without an allocation means that it was freed just now.
+		// Two refusals prove by themselves that another client has interfered. They never become final, even if the next lookup
+		// returns the same address, which may have been freed and used again:
+		//
+		//   - The name was in use, but its block is gone. In a cluster that ties names to allocations (HasTags), the block must
+		//     have been freed just now. In an older one, a name can outlive its block, and retrying would never end.
+		//   - The name was free, but the allocation found it taken.
 		freed := (code == message.NotAllocated || code == message.AlreadyFree) && directory.HasTags(h.directory())
 		createdByOther := a == 0 && code == message.Taken
 		if freed || createdByOther {
-			refusal = nil // this call has certainly lost a race, so retry even if the next lookup returns the same address
+			refusal = nil
 		}
 	}
 }

@@ -136,14 +136,16 @@ func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica
 	return is, err
 }
 
-// Forward sends m to the leader of a company on behalf of a lease holder. m keeps its sequence number if it has one, so that a
-// client's request is applied once whichever route it takes. Forward does not go through other holders, and it returns a Leased
-// reply instead of waiting for the conflicting lease.
+// Forward sends m to the leader of a company on behalf of a node. Lease holders use it to pass on their clients' requests, and
+// other services of a node for requests of their own. m keeps its sequence number if it has one, so that a client's request is
+// applied once whichever route it takes. Forward does not go through lease holders, and it returns a Leased reply instead of
+// waiting for the conflicting lease.
 //
-// The flag WriteBack marks a WRITE with which the holder writes back its cached bytes. Nothing else can change those bytes
-// meanwhile, so the write may safely be applied twice. Forward therefore sends it once more after TooOld, with which a company
-// refuses a retry that it may have applied. The write keeps its sequence number, so that a delayed copy cannot overwrite a later
-// one.
+// A write-back gets special treatment. That is a WRITE with the flag WriteBack, with which a holder stores the bytes that it has
+// cached. A company refuses a retry with TooOld if it can no longer tell whether it has applied the request. For other requests
+// that ends the matter, but the cached bytes must not be lost, so Forward sends a write-back once more. Applying it twice is
+// safe, because nothing else can change those bytes meanwhile. It keeps its sequence number, so that a delayed copy cannot
+// overwrite a later write.
 func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() && m.Seq == 0 {
 		f.h.assignSeq(m)
@@ -166,8 +168,11 @@ func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *mes
 	return r.run(ctx).answer()
 }
 
-// Settle resolves a reservation or prepared transaction whose client has gone silent. It asks the home company for the outcome, and
-// then commits or aborts in company. Owners call it.
+// Settle completes a two-phase commit whose client has gone silent. company has prepared its part of the transaction txn, or has
+// reserved its part of an allocation that spans companies. Settle asks home, the company that records the decision, for the
+// outcome. It then commits or aborts the part in company.
+//
+// Owners call it for abandoned parts, and so does a client that creates a snapshot.
 func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error {
 	m := message.New(message.OUTCOME)
 	m.Txn = txn
@@ -191,8 +196,9 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 	return err
 }
 
-// Conclude runs the second phase of a transaction that its home company has committed. It sends the commit to the other companies,
-// and then lets the home forget the transaction.
+// Conclude runs the second phase of a transaction that its home company has committed. It sends the commit to the other
+// companies, and then lets the home forget the transaction (FINISH). The committing client normally calls it, often in the
+// background. If that fails, the cluster completes the transaction.
 func (f ForNodes) Conclude(ctx context.Context, home message.CompanyID, txn message.Txn, others []message.CompanyID) error {
 	err := wait.Each(others, func(c message.CompanyID) error {
 		err := f.h.sendTxnOp(ctx, c, message.COMMITPREPARED, txn)
@@ -241,12 +247,13 @@ func (f ForNodes) ReleaseParts(
 	return err
 }
 
-// Roomiest returns the company in which to allocate next, or false if none seems to have size bytes.
+// Roomiest returns the company in which to allocate next, or false if none seems to have size bytes. A node uses it to choose
+// where to preallocate blocks.
 func (f ForNodes) Roomiest(size uint64) (message.CompanyID, bool) {
 	return f.h.chooseCompany(size, nil)
 }
 
-// SetFreeSpace sets the estimate of a company's free space.
+// SetFreeSpace sets this client's estimate of a company's free space, on which Roomiest bases its choice.
 func (f ForNodes) SetFreeSpace(c message.CompanyID, bytes uint64) { f.h.setFreeSpace(c, bytes) }
 
 // Raise commits the upgrade of the cluster to the newest format that this program knows, and returns that format. The launcher

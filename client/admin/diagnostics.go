@@ -17,8 +17,11 @@ import (
 	"dmalloc/message"
 )
 
-// callHome sends a request to the user's node or, if that does not answer, to the next node that does. If a node has not been
-// heard from for a second, callHome first sends it a short probe, so that a dead node does not use up the timeout.
+// callHome sends a request to the user's node or, if that does not answer, to the next node that does. On return, m.Target is the
+// node that got the request last. SQL uses callHome to choose the node that runs its query.
+//
+// If a node has not been heard from for a second, callHome first sends it a short probe, so that a dead node does not use up the
+// timeout. The last node gets no probe, because there is no other to save the time for.
 func (ac AdminClient) callHome(ctx context.Context, m *message.Message, timeout time.Duration) (*message.Message, error) {
 	if n, ok := rpc.FixedNode(ctx); ok { // the caller has chosen a node with OnNode
 		return rpc.AskNode(ctx, ac.backend, n, m)
@@ -65,7 +68,8 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 		return message.Rows{}, err
 	}
 
-	// The query is a task (task.go): the node reports its progress, and finishTask polls until the result is ready.
+	// The query is a task (task.go): the node reports its progress, and finishTask polls until the result is ready. finishTask
+	// takes over the outcome of the first request, including its error.
 	var rows message.Rows
 	m := newTask(message.SQL)
 	m.Data = []byte(query)
@@ -126,7 +130,8 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 		}
 	})
 
-	// Tell the caller which nodes are missing from the result, unless it has asked for only one node (OnNode).
+	// Tell the caller which nodes are missing from the result, unless it has asked for only one node (OnNode). If ctx collects no
+	// such warnings, listing.From returns nil, and OmitNode does nothing.
 	_, fixed := rpc.FixedNode(ctx)
 	for _, n := range ac.backend.Directory().Present() {
 		answered := slices.ContainsFunc(all, func(s message.NodeStats) bool { return s.Node == n.ID })

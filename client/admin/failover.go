@@ -56,9 +56,14 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 	}
 	candidatesOf := ac.candidates(ctx, node, faults)
 
-	// Wait in parallel for a successor in each company that the node led. A company without candidates is reported even if
-	// another node leads it, because it has lost its majority. For such a company owners is empty, so awaitSuccessor fails at
-	// once.
+	// Decide for each company, and wait for all successors in parallel. owners lists the nodes that awaitSuccessor polls. If it
+	// is empty, awaitSuccessor fails at once, and the company is reported as WithoutLeader.
+	//
+	//	the company                           owners                        result
+	//	has no candidates, whoever led it     empty                         WithoutLeader
+	//	is led by another node                (not polled)                  not reported
+	//	was led by node, under `raft hold`    empty                         WithoutLeader
+	//	was led by node, otherwise            the candidates, then node     TookOver, if there is a new term in time
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex // guards f
@@ -75,7 +80,9 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 
 		wg.Go(func() {
 			if len(owners) > 0 {
-				owners = append(owners, node) // the old leader may be back before another owner is elected
+				// The old leader may come back before another owner is elected, and the wait must then end too. It goes last,
+				// because awaitSuccessor accepts the old term only from the last node.
+				owners = append(owners, node)
 			}
 			successor, ok := ac.awaitSuccessor(ctx, c.ID, term, owners)
 
@@ -132,7 +139,8 @@ func (ac AdminClient) candidates(
 		}
 	}
 
-	// The client's home is the node that the user connected to. If that is among the dead, let a live node stand in for it.
+	// As a side effect, replace the client's home node (the one that the user connected to) with a live one if it is among the
+	// dead.
 	ac.backend.ChooseHome(func(n message.NodeID) bool { return !dead[n] })
 	cut := health.CutBy(faults, len(ac.backend.Directory().Nodes)) // the links that the faults have cut
 
@@ -152,8 +160,11 @@ func (ac AdminClient) candidates(
 	}
 }
 
-// awaitSuccessor waits until one of the owners reports that it leads the company in a later term. The last of the owners is
-// the previous leader, for which the same term is enough. It returns false if ctx ends, and at once if there are no owners.
+// awaitSuccessor polls the owners until one reports that it leads the company c. term is the term of the old leader, which must
+// be the last of the owners. Any other owner must report a later term. The old leader may also report the same term: it has then
+// come back before an election.
+//
+// The result is false if ctx ends first, and at once if owners is empty.
 func (ac AdminClient) awaitSuccessor(
 	ctx context.Context, c message.CompanyID, term uint64, owners []message.NodeID,
 ) (s Successor, ok bool) {

@@ -105,9 +105,17 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 
 	return addresses, p.RunWith(ctx, b, func(ctx context.Context) {
 		for pending := range slices.Chunk(batch.All(len(sizes)), message.MaxElements) { // pending holds indexes into sizes
-			// Offer the elements to one company after another, until all are allocated or no company is left.
+			// Offer the pending elements to one company after another. Each allocates what it can, and skips the rest. The loop
+			// ends in one of three ways:
+			//
+			//   - All elements are allocated or have failed, so pending is empty.
+			//   - All companies have been tried. Finish then performs the remaining elements as single requests.
+			//   - nextCompany fails. The remaining elements get its error, and pending is cleared, so that Send and Finish have
+			//     nothing to do.
 			tried := map[message.CompanyID]bool{}
 			for len(pending) > 0 {
+				// size only guides the choice of a company. An element above maxBatchedSize is not sent in the batch, so it
+				// counts with at most that much.
 				var size uint64
 				for _, i := range pending {
 					size += min(sizes[i], maxBatchedSize)
@@ -125,7 +133,7 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 				pending = p.Send(ctx, b, pending) // returns the elements that the company has skipped
 				tried[company] = true
 			}
-			p.Finish(ctx, b, pending) // what no company has taken becomes single requests
+			p.Finish(ctx, b, pending)
 		}
 	})
 }
@@ -169,7 +177,9 @@ func allocate(ctx context.Context, b Backend, company message.CompanyID, m *mess
 		return reply, err
 	}
 
-	// Make up a reply that skips every element: its Value says that all of them were considered, and it lists none as applied.
+	// Return a reply as if the company had skipped every element, so that MallocBatch offers them to the next company. In the
+	// reply to a BATCH, Value is the number of elements that the company has considered, and Blocks lists those that it has
+	// applied. Here Value counts all elements, and Blocks stays empty.
 	reply = m.Answer(message.Done, "")
 	elements := m.Elements()
 	for elements.Next(new(message.Element)) {
@@ -205,7 +215,7 @@ func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) e
 		},
 		Single: func(ctx context.Context, b Backend, i int) error { return b.Free(ctx, addresses[i]) },
 	}
-	// The function divides the elements into rounds, so that those with the same address are applied in order.
+	// ByRange puts frees of the same address into successive rounds, so that they are applied in the order given.
 	return p.Run(ctx, b, func() [][]int {
 		return batch.ByRange(len(addresses), func(i int) (message.Addr, int) { return addresses[i], 1 })
 	})
@@ -229,7 +239,7 @@ func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
 			return b.WriteAt(ctx, writes[i].Data, writes[i].Address)
 		},
 	}
-	// The function divides the elements into rounds, so that overlapping writes are applied in order.
+	// ByRange puts overlapping writes into successive rounds, so that they are applied in the order given.
 	return p.Run(ctx, b, func() [][]int {
 		return batch.ByRange(len(writes), func(i int) (message.Addr, int) {
 			return writes[i].Address, len(writes[i].Data)

@@ -84,16 +84,20 @@ func isLocalChange(s *offline.Step) bool {
 	return false
 }
 
-// Look reloads a document from a Keeper whose content can change independently of the copy.
+// Look reloads a document from a Keeper whose content can change independently of the copy, and starts sending any edits that it
+// finds. A node that mirrors a namespace needs it: its Keeper is the cluster itself, in which clients edit the documents without
+// going through the copy. A copy in a file never needs it.
 func (c *Copy) Look(name string) error {
 	if err := c.Watch(name); err != nil {
 		return err
 	}
-	// Any step makes the Keeper return the document as it is stored now. This one, "0 losses were seen", changes nothing.
+	// Keeper has no method that only reads, but Do returns the stored document after any step. So apply a step that changes
+	// nothing: LossSeen removes as many reported losses as its Rev says, which here is 0.
 	return c.do(name, notLasting, always(&offline.Step{Kind: offline.LossSeen}))
 }
 
-// put installs the new state of a document, and queues the resulting events. own means that the program made the change.
+// put installs the new state of a document, and queues the resulting events. own means that the program made the change. It then
+// gets no Changed event, and no Saved event either: if its own step leaves no unsent edits, they were dropped, not saved.
 func (c *Copy) put(name string, x *offline.Copy, own bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

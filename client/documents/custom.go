@@ -28,13 +28,17 @@ func (cf *changeFeed) broker() broker.Client {
 
 // loadThrough reads a document. If its namespace has a custom pager and the document is not cached, it first has the pager supply
 // it. The *document.Stored is nil if the document does not exist.
+//
+// The broker stores the pager's answer in the namespace, and its reply says only whether the document exists. So loadThrough
+// alternates between reading and asking the broker, until a read finds the document or the broker says that there is none. A last
+// read, in the view of ctx, then gives the result. It is left out if the document was found outside a transaction.
 func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Value, *document.Stored, error) {
 	// plain is ctx without its transaction. A transaction must not record that the document was missing, because it would then
 	// conflict with the pager's answer, which stores the document.
 	plain := scope.Without(ctx)
 
-	// This is a loop because the pager can evict the document between its answer and the next read. A read of a snapshot does
-	// not ask the pager, which could only add the document to the present state.
+	// One request to the broker may not be enough, because the pager can evict the document before the next read. A read of a
+	// snapshot does not ask the pager, which could only add the document to the present state.
 	pagerMayHaveIt := x.Pager.IsCustom() && kv.SnapshotOf(ctx) == nil
 	for pagerMayHaveIt {
 		value, stored, err := load(plain, dc.store, x)
@@ -151,11 +155,12 @@ func (dc *DocumentClient) submit(
 		Body:      body,
 	}
 
-	// Under an idempotency key, an earlier attempt may have pinned the outcome. st uses a key that is derived from the caller's,
-	// and whose ID identifies the write to every broker. If the caller has no key, st is dc.store.
+	// Under an idempotency key, look for an outcome that an earlier attempt has pinned. st then works under a key that is derived
+	// from the caller's. That key's ID is the same in all attempts, so it replaces the random q.ID, and lets every broker
+	// recognize the write. If the caller has no key, st is dc.store, and the random ID stays.
 	st := idempotency.Subkey(dc.store, "pager")
 	keyed := st.Key() != nil
-	q.First = !keyed // without a key, q.ID is new, so no broker can have seen it
+	q.First = !keyed // tells the broker that no other request has had this ID
 	found := false
 	if keyed {
 		q.ID = st.Key().ID
@@ -163,7 +168,8 @@ func (dc *DocumentClient) submit(
 		out.Repeated = found && err == nil
 	}
 
-	// Otherwise ask the broker. PinResult always calls the function, so reply is set, even after an error.
+	// If no outcome was pinned, ask the broker. PinResult always calls the function, and Ask never returns a nil reply, so reply
+	// is set even after an error.
 	if !found && err == nil {
 		var reply *paging.Reply
 		out, err = idempotency.PinResult(ctx, st, func() (pinned submitted, err error) {

@@ -91,15 +91,18 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		rpc.PublishDirectory(ctx, st)
 	}
 
-	// Step 3. The markers that step 1 has removed may be back: after a restore, or because the nodes assumed that this client
-	// had died, and made the markers agree with the old pager. The sum Generations grows with each restore or recovery.
+	// Step 3. If the new pager has markers, set them. Otherwise there should be none, but those of the old pager can have come
+	// back since step 1 in two ways:
+	//
+	//   - The nodes have assumed that this client died after step 1, and have made the markers agree with the old pager.
+	//   - A restore or a recovery has rolled a company back. Each of those increases Directory.Generations.
 	mayBeMarked := wasMarked || st.Directory().Generations() != before.Generations()
 	if err == nil && slots.HasMarkers(&p) {
 		err = changeMarkers(ctx, st, name, ifMarked, st.SetReadOnly)
 	} else if err == nil && mayBeMarked {
 		err = changeMarkers(ctx, st, name, ifUnmarked, st.FinishSwitch) // makes the markers agree with the current pager
 	}
-	if defined { // an error must not say that nothing was changed
+	if defined { // an error from step 3 must not say that nothing was changed
 		err = multistep.Interrupted(err, "the namespace was defined, but not all companies know that yet, so repeat the request")
 	}
 	return t, err
@@ -107,6 +110,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 
 // preparePager checks the options and requirements of a pager. For sim, it also creates the peer namespace.
 func preparePager(ctx context.Context, st *kv.Store, name string, p *message.Pager) error {
+	// The other kinds need no preparation.
 	switch p.Kind {
 	case pagerRemote:
 		_, _, err := ParseRemote(p.Options)
@@ -125,8 +129,12 @@ const (
 	ifUnmarked = false
 )
 
-// changeMarkers calls change if the namespace exists, and its current pager meets the condition marked (ifMarked or
-// ifUnmarked). Otherwise it does nothing.
+// changeMarkers reads the current directory, and calls change if the namespace exists and its pager there meets the condition
+// marked (ifMarked or ifUnmarked). Otherwise it does nothing.
+//
+// The condition concerns the pager that is listed, and not the state that change produces. In step 1 of makeNamespace, that is
+// still the old pager, so ifMarked with ClearReadOnly means "remove the markers if the old pager has any". In step 3 it is the
+// new pager, unless another client has changed it again. The condition then keeps this call from undoing that client's work.
 func changeMarkers(
 	ctx context.Context, st *kv.Store, name string, marked bool, change func(context.Context, *kv.Schema) error,
 ) error {

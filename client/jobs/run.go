@@ -55,7 +55,14 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 	}
 	q.References = referencesOf(ctx, q.Addresses)
 
-	// Try one node after another, for as long as the job cannot have written anything.
+	// Try one node after another, for as long as the job cannot have written anything. For each node, the outcome of the last
+	// request decides:
+	//
+	//	the job's result, or a refusal other than JobAbandoned    return it
+	//	JobAbandoned                                              next node; this one gets a second try at the end
+	//	no reply, and ctx has ended                               Timeout
+	//	no reply to a permission that may have arrived            Unavailable, because the job may have written
+	//	no reply otherwise                                        next node, until MaxJobLost nodes have fallen silent
 	d := jc.b.Directory()
 	order := d.From(jc.b.FirstNode()) // all nodes, starting with that one; those that get a second try are appended
 	firstTries := len(order)
@@ -71,7 +78,8 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 		}
 
 		reply, err := jc.callWithGrace(ctx, n, startMessage(ctx, q))
-		// A reply with the flag AskFirst means that the job has stopped before its first write, and waits for permission.
+		// A reply with the flag AskFirst means that the job has stopped before its first write, and waits for permission. If so,
+		// send the permission. From then on, n, reply and err are those of that second request.
 		writes := err == nil && reply.Status == message.Done && reply.Flags&message.AskFirst != 0
 		if writes {
 			n = reply.Final // the node that runs the job, which may not be the one that was asked

@@ -30,6 +30,18 @@ type Client struct {
 
 // Ask sends a request until it has an outcome or ctx ends. step is the kind of request, such as message.PagerRead. Every step is
 // safe to repeat. Stale means that the namespace does not have a custom pager. The reply is never nil.
+//
+// The broker holds a request only for a limited time. If the pager has not answered by then, the reply is Pending, and Ask sends
+// the request again with q.Continue set. If the broker fails or moves, Ask sends the request to its successor.
+//
+// The error of a write must not say that nothing was changed if an earlier attempt may have been applied. Three flags record what
+// is known about the earlier attempts. None is ever cleared:
+//
+//	flag        set when                               effect on a write
+//	sent        any attempt was sent                   the outcome is unknown if ctx ends, or no broker can be found
+//	q.Continue  a broker has replied Pending           Stale becomes an error that says that the outcome is unknown
+//	lost        an attempt may have been completed,    the same for Stale; the outcome is also unknown if a later broker
+//	            but its result did not arrive          replies with a temporary error
 func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging.Reply, error) {
 	write := step == message.PagerWrite
 	holder := ""  // the pager instance that the request is waiting for, if known
@@ -37,8 +49,8 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 	lost := false // an earlier broker may have completed it, but its reply did not arrive
 
 	if write || step == message.PagerRead {
-		// These steps wait for the pager. In a node, they count against the limits of the HTTP caller. If they come from a
-		// pager's handler, they also name its call.
+		// These steps wait for the pager. If a node sends them for an HTTP caller, they count against that caller's limit of
+		// waiting requests. If they come from a handler of a pager, q.Parent names the call that the handler is serving.
 		from := caller.From(ctx) // on whose behalf the request is made
 		if _, err := from.AdmitWaiter(); err != nil {
 			return new(paging.Reply), err

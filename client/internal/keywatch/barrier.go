@@ -61,6 +61,9 @@ func (h *Hub) startBarriers(t *table) {
 }
 
 // runBarriers runs one barrier after another, while callers wait for one or the table's keys are moving.
+//
+// If the table leaves the Hub, runBarriers returns without completing the barrier. That leaves nobody waiting, because a table
+// leaves only after its last subscriber has been closed.
 func (h *Hub) runBarriers(t *table) {
 	for {
 		h.mu.Lock()
@@ -95,8 +98,11 @@ func (h *Hub) runBarriers(t *table) {
 	}
 }
 
-// drainFeeds is one attempt of a barrier. After a fatal error it ends the table's watches and returns nil, because a retry would
-// not help.
+// drainFeeds is one attempt of a barrier. It finds the pollers of the table's companies, waits until each has a cursor, and then
+// runs drainFeed for all of them.
+//
+// An error makes runBarriers try again. After a fatal error (isFatal), a retry would not help, so drainFeeds ends the table's
+// watches and returns nil.
 func (h *Hub) drainFeeds(t *table) error {
 	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout)
 	defer cancel()

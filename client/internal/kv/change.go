@@ -33,8 +33,11 @@ var (
 	ErrAbsent = message.Errorf(message.Conflict, "the key does not exist, but the request requires it to; nothing was changed")
 )
 
-// changeExisting changes a key if it exists. From format 6 on the company checks that, so concurrent writers do not conflict.
-// Older formats can only compare versions, and need a compare-and-swap loop.
+// changeExisting is ChangeKey for the condition ExistingVersion: it changes a key if that exists, whatever its version.
+//
+// From format 6 on, the company checks the existence itself. One request is then enough, and concurrent writers do not conflict.
+// Older formats can only compare versions. There, changeExisting reads the key's version and makes a compare-and-swap, and
+// repeats both if another client has changed the key in between.
 func (st *Store) changeExisting(
 	ctx context.Context,
 	c message.CompanyID,
@@ -70,6 +73,13 @@ const (
 //
 // The error depends only on the position of the check that failed, and not on a new read. A retry under an idempotency key gets
 // the stored refusal with the same position, and therefore takes the same path as the first attempt.
+//
+// So each position must mean the same in every attempt, although the attempts may have different values of readVersion:
+//
+//	readVersion      check 1   check 2: ErrConcurrentChange   check 3: ErrAbsent
+//	a version        marker    the key has that version       (none)
+//	NoVersion        marker    the key is still absent        never holds
+//	ExistingVersion  marker    marker again, as a filler      the key exists
 func (st *Store) SwapExisting(
 	ctx context.Context,
 	c message.CompanyID,
@@ -82,13 +92,12 @@ func (st *Store) SwapExisting(
 	items := []message.Item{marker, versionCheck}
 	switch readVersion {
 	case NoVersion:
-		// The key was absent when it was read. If it still is, the second check holds, and this third one, which never holds,
-		// fails.
+		// The key was absent when it was read, so this request cannot succeed. It is sent all the same, because an earlier
+		// attempt may have succeeded, and the company then returns the stored reply.
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: impossibleVersion})
 	case ExistingVersion:
-		// Here the version check tests existence, and the second marker check only moves it to the third position. An absent key
-		// must fail at the same position as in the case above, because a first attempt may have taken that case under an older
-		// format, and its retry this one after an upgrade.
+		// versionCheck tests existence here, so it must come third. A first attempt under an older format may have taken the case
+		// above, and its retry this one after an upgrade.
 		items = []message.Item{marker, marker, versionCheck}
 	}
 

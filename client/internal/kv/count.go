@@ -44,15 +44,22 @@ type companyTotal struct {
 	lastDrop string // identifies the last removal of a key, so that a removal and an addition do not cancel out
 }
 
-// total adds up the counts that the companies keep in their indexes. It asks all companies twice. If both rounds agree, no key
-// was added or removed between them, so the counts are from one instant. Otherwise it locks the range, and asks a third time.
+// total adds up the counts that the companies keep in their indexes. The counts must be from one instant, which total establishes
+// in the cheapest way that works:
+//
+//   - A table in one company needs one request, because a single reply is atomic.
+//   - Otherwise total asks all companies twice. If both rounds agree, no key was added or removed between them.
+//   - If they differ, or if a prepared transaction is changing the range, total locks the range and asks again.
 func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err error) {
 	companies := s.CompanyIDs()
 	q := scanRequest{Range: r, mode: message.ScanTotal, limit: 1, coverage: s.Coverage()} // this mode ignores the limit
 	if len(companies) > 1 {
-		// A prepared transaction that changes the range makes a count uncertain. Normally the reply lists such transactions,
-		// and the client asks for their outcomes, which might never end in a large, busy range. In a ScanTotal, a budget other
-		// than 0 asks for a Conflict instead, after which total locks the range. Locking needs at least two companies.
+		// A prepared transaction that changes the range makes a count uncertain. Normally the reply lists such transactions, and
+		// the client asks for their outcomes and tries again. In a large, busy range, that might never end.
+		//
+		// A ScanTotal returns no values, so its budget serves as a flag: any value but 0 makes the company reply with Conflict
+		// instead, and total then locks the range. A table in one company cannot be locked (see listOneCompany), so it keeps the
+		// normal behavior.
 		q.budget = 1
 	}
 
@@ -75,7 +82,9 @@ func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err e
 		_, err = read()
 		consistent = err == nil && slices.Equal(firstRound, totals)
 	}
-	for !consistent && (err == nil || message.CodeOf(err) == message.Conflict) { // repeats if a lock was lost during the read
+	// Read under locks if the rounds have disagreed (err is nil), or if one has met a prepared transaction (Conflict). readLocked
+	// returns false if a lock was lost during the read, and the loop then repeats it.
+	for !consistent && (err == nil || message.CodeOf(err) == message.Conflict) {
 		consistent, err = st.readLocked(ctx, s, r, read)
 	}
 	if err != nil {
@@ -146,9 +155,13 @@ func (st *Store) TallyFirst(ctx context.Context, s *Schema, r Range, limit int) 
 func (st *Store) tally(ctx context.Context, s *Schema, r Range, limit int) (sum Tally, checks rangeChecks, err error) {
 	companies := s.CompanyIDs()
 	tallies := make([]message.Tally, len(companies))
-	ends := make([][]byte, len(companies)) // where each tally ends
+	ends := make([][]byte, len(companies)) // where each tally ends; nil at first, so that every company is asked
 
-	// Each company stops at its own limit. Cut the range at the earliest stop, and ask the others again until all agree.
+	// Each company stops after limit keys, and so at a different key. Cut the range at the earliest stop, and ask the companies
+	// that went further again, until all tallies end at r.Before.
+	//
+	// For example, in the range [a, z), company 1 stops at f and company 2 at k. The range becomes [a, f), and company 2 counts
+	// again, up to f. The next Tally begins at f.
 	for {
 		var pending []int
 		for i := range companies {

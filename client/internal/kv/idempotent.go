@@ -47,12 +47,14 @@ func (st *Store) pinnedSchema(ctx context.Context, name string) (*Schema, error)
 	return st.findSchema(d, name)
 }
 
-// markerError is a company's refusal to change a table that is being removed, or a namespace that is read-only.
+// markerError is a company's refusal to change a table that is being removed, or a namespace that is read-only. ChangeChecked
+// returns it when the check of the marker has failed.
 type markerError struct{ error }
 
 func (r markerError) Unwrap() error { return r.error }
 
-// droppingError is the failure of a keyed request's read in a table that is being removed.
+// droppingError is the failure of a keyed request's read in a table that is being removed. heapView.get returns it, so that
+// withSchemaIdempotent looks for the reply to an earlier attempt.
 type droppingError struct{ error }
 
 func (e droppingError) Unwrap() error { return e.error }
@@ -61,12 +63,21 @@ func (e droppingError) Unwrap() error { return e.error }
 // namespace needs no pin, because a document's first company follows from its name, and every attempt starts there.
 //
 // Each message that f sends uses up a request number, and a retry must use the same numbers. So f runs again only if it has sent
-// nothing, or after a refusal that the company has stored and will repeat:
+// nothing, or after a refusal that the company has stored and will repeat. Each round of the loop has three steps.
 //
-//	a marker has refused f's change, for the first time    read the directory, and run f again
-//	f has sent nothing, and the schema may be stale        the same, unless this call has already read the directory
-//	f has sent nothing, and the namespace was removed      once the directory is current, run f with a placeholder schema
-//	anything else                                          return f's result
+// First, it looks up the schema in d, and runs f with it. The first round uses the cached directory, and later ones a current
+// one.
+//
+// Second, it handles a namespace that is gone. For example, a put succeeds, its reply is lost, and another client removes the
+// namespace. The retry finds no schema, but must still report success. The former company has the stored reply, so f runs with a
+// placeholder schema that leads there (droppedNamespace). This needs a current directory, and f must not have used up any request
+// number in this round.
+//
+// Third, it decides whether to read the directory and start another round:
+//
+//	a marker has refused f's change                        yes, but only after the first such refusal
+//	f has sent nothing, and the schema may be stale        yes, unless this call has already read the directory
+//	anything else                                          no: return the result
 func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find schemaFinder, f func(s *Schema) error) error {
 	d := st.Directory()
 	fresh := false // d was read during this call
@@ -78,9 +89,7 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find sch
 			err = f(s.withoutHints()) // without the slot map, each key goes to its base company first
 		}
 
-		// The namespace may have been removed since the first attempt. Its former company still has that attempt's reply, so run
-		// f with a placeholder schema that leads there. That needs a current directory, and request numbers that are still
-		// unused.
+		// Second step. dropped is the placeholder schema, or nil unless the namespace was or is being removed.
 		dropping := errors.As(err, new(droppingError))
 		dropped := st.droppedNamespace(d, name, dropping)
 		if fresh && dropped != nil && st.RequestsIssued() == issued {
@@ -91,8 +100,7 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find sch
 			}
 		}
 
-		// Read the directory and try again after the first refusal by a marker, or if a stale schema may have made f fail before
-		// it sent anything.
+		// Third step: return, unless one of the two reasons for another round applies.
 		code := message.CodeOf(err)
 		if errors.As(err, new(markerError)) {
 			markerRefusals++

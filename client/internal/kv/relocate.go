@@ -13,8 +13,17 @@ import (
 
 // This file drives a move of a table's hash slots from one company (shard) to another.
 //
-// A move has three steps. The directory records it and lets the table use the target, the mover of package slots transfers the
-// keys, and the directory updates its slot map. Any client may run the later steps, any number of times.
+// A move takes slots from one company, the source, to another, the target. A table has at most one move in progress. It has three
+// steps:
+//
+//	BeginMove    the directory records the move, and lists the target among the companies that may have the table's keys
+//	FinishMove   Store.MoveSlots (move.go) transfers the keys
+//	FinishMove   the directory updates its slot map, and ends the move
+//
+// Any client may call FinishMove, any number of times, so a move survives the client that began it.
+//
+// The function MoveSlots serves a user's request, and makes as many moves as that needs. It differs from the method
+// Store.MoveSlots, which only transfers the keys of a move that has begun.
 
 // MoveSlots moves slots of a table or a namespace to a company. See tables.TableClient.MoveSlots.
 func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to message.CompanyID) error {
@@ -47,8 +56,10 @@ func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to mess
 			continue // another move has begun, and must finish first
 		}
 
-		// Moves counts the table's moves, so ours made it begun.Moves+1. If others have followed, a node may be moving our slots
-		// back. Leave those slots where they are, or the node and this call would move them back and forth forever.
+		// s.Moves counts the table's moves, so it was begun.Moves+1 after this call's last move. If it is higher, others have
+		// made moves since, and a node that balances the table may have moved the same slots away again. Drop those slots from
+		// the request, or the node and this call would move them back and forth forever. Before this call's first move, begun is
+		// zero and the IDs differ.
 		if s.ID == begun.ID && s.Moves > begun.Moves+1 {
 			slots = slices.DeleteFunc(slots, func(slot int) bool { return slices.Contains(moving, slot) })
 		}
@@ -143,7 +154,8 @@ func logMoveStep(ctx context.Context, st *Store, step uint64, tableMove message.
 	return st.Commit(ctx, m)
 }
 
-// RepairSlots is [kv.Store.RepairPlacement] for the table or namespace that has a name now.
+// RepairSlots makes the companies agree again on who owns the keys of a table or a namespace, after a recovery has rolled one of
+// them back. It looks the name up in the cached directory, and calls [kv.Store.RepairPlacement].
 func RepairSlots(ctx context.Context, st *Store, name string) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
