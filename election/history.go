@@ -99,15 +99,25 @@ func (h *History) company(id message.CompanyID) *companyHistory {
 // Heard records a sign of life from a company's current leader. at is the time of the latest sign, and now is the current time.
 // witness is ByLeader if this node is the leader, and ByFollower otherwise.
 //
-// Heard ends the tenure if the leader has been silent for longer than MaxSilenceMS, and begins another if the leader is back. It
-// reports whether a tenure began or ended. Call it at intervals well below MaxSilenceMS: a longer interval is taken to mean that
-// this node was paused.
+// Heard ends the tenure if the leader has been silent for longer than MaxSilenceMS, and begins another if the leader is back. For
+// example, with a MaxSilenceMS of 2000, these calls give one term two tenures with a gap between them:
+//
+//	at     now    effect
+//	1000   1100   the open tenure continues
+//	1000   3100   the leader has been silent for 2100 ms, so its tenure ends at the last sign, 1000
+//	5000   5100   the leader is back, so a new tenure begins at 5000
+//
+// Heard reports whether a tenure began, was continued after a silence, or ended because the leader is silent now.
+//
+// Call it at intervals well below MaxSilenceMS. Heard sees only the latest sign, so a longer interval, as when this node was
+// paused, looks like a silence and interrupts the tenure. That is intended: time that no node watched counts as a gap
+// (ELECTION7).
 func (h *History) Heard(company message.CompanyID, witness string, at, now int64) (changed bool) {
 	leader, term, ok := h.WhoIs(company)
 	if !ok {
 		return false
 	}
-	w := h.companies[company]
+	w := h.companies[company] // not nil, because WhoIs has found a leader
 	w.witness = witness
 
 	// Undo the effect of a clock that jumped ahead and has been corrected. The jump looked like a silence, and so split the term
@@ -185,11 +195,12 @@ func (w *companyHistory) observeNoLeader(at int64) bool {
 func (w *companyHistory) observeLeader(
 	company message.CompanyID, term uint64, leader message.NodeID, at, maxSilenceMS int64,
 ) bool {
-	// The term already has a tenure. If its leader is back after a short silence, that tenure continues.
+	// If the term already has a tenure, and its leader is back after a short silence, that tenure continues. After a long
+	// silence, the code below begins a second tenure in the same term.
 	if n := len(w.tenures); n > 0 && w.tenures[n-1].Term == term {
 		t := &w.tenures[n-1]
 		if t.Leader != leader || t.ToMS == 0 {
-			return false // ELECTION2, or nothing new
+			return false // a term cannot have a second leader (ELECTION2), and an open tenure needs no change
 		}
 		if at-t.ToMS <= maxSilenceMS {
 			t.ToMS = 0
@@ -227,7 +238,7 @@ func (w *companyHistory) observeLeader(
 // ended because it is silent. If Raft reported no leader, ok is false and term is the highest seen.
 func (h *History) WhoIs(company message.CompanyID) (leader message.NodeID, term uint64, ok bool) {
 	if w := h.companies[company]; w != nil {
-		if w.led {
+		if w.led { // observeLeader sets led only together with a tenure, so there is one
 			t := w.tenures[len(w.tenures)-1]
 			return t.Leader, t.Term, true
 		}
