@@ -8,6 +8,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the questions that the launcher and the control plane ask when they remove a node. It changes nothing itself.
+// A removal has three stages:
+//
+//  1. CheckRemoval predicts whether the other nodes can take over the node's replicas. If they can, the caller sends DISMISS,
+//     which marks the node as Leaving.
+//  2. The planner (next.go) moves the replicas away. Meanwhile the caller polls Removal to show the progress.
+//  3. When the node has no replica left, the planner proposes GONE, which marks it as Gone.
+
 // CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up. If needs is not nil, the data
 // fits only after the memory is divided by need, so the caller must record needs with NEEDS before the removal; see [Fit].
 func CheckRemoval(
@@ -31,6 +39,7 @@ func CheckRemoval(
 		return nil, message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last running node, so no other node can take over its data; start another node first", id)
 	}
 
+	// A replica can move only while its company has a majority. For this check, every node that is not running counts as dead.
 	dead := func(n message.NodeID) bool { return !running(n) }
 	for _, c := range owned(d, id) {
 		p := newPlanner(d, Liveness{Dead: dead})
@@ -39,6 +48,7 @@ func CheckRemoval(
 		}
 	}
 
+	// The data must fit once the node has left (Fit), and also after each move on the way there (checkEachMove).
 	needs, why := Fit(d, without(d, id), used) // without predicts the directory after the node has left
 	if why == "" {
 		why = checkEachMove(d, id, running, used)
@@ -55,6 +65,8 @@ func checkEachMove(d *message.Directory, id message.NodeID, running func(message
 	if len(used) == 0 { // no company has data; the planner would mistake a nil map for an unknown usage
 		return ""
 	}
+	// Run the planner on a directory in which the node is leaving. The nodes that are not running count as down, and not as dead.
+	// They therefore keep their own replicas, and get no new one while a running node is a candidate for it.
 	beliefs := Liveness{
 		Down: func(n message.NodeID) bool { return !running(n) },
 		Used: func() Usage { return used },
@@ -67,8 +79,11 @@ func checkEachMove(d *message.Directory, id message.NodeID, running func(message
 	return ""
 }
 
-// Removal reports the progress of a node's removal. It sets both Left and Of to the number of companies that the node still
-// owns, because the directory does not record how many it had at first.
+// Removal reports the progress of a node's removal. The node must exist in d.
+//
+// In the result, Left is the number of companies that the node still owns, and Of is meant to be the number that it had at first.
+// The directory does not record that, so Of equals Left. A caller that shows a total keeps the highest value, as the launcher
+// does.
 func Removal(d *message.Directory, id message.NodeID) message.Removal {
 	var names []string
 	for _, c := range owned(d, id) {
@@ -96,7 +111,7 @@ func Removal(d *message.Directory, id message.NodeID) message.Removal {
 	return r
 }
 
-// Left is the state of a finished removal.
+// Left returns the report for a node that has left the cluster.
 func Left(id message.NodeID) message.Removal {
 	return message.Removal{Node: id, Done: true, Text: fmt.Sprintf("node %s has left", id)}
 }
@@ -106,8 +121,11 @@ func HasReplica(d *message.Directory, id message.NodeID) bool {
 	return len(owned(d, id)) > 0 || storesRegisters(d, id)
 }
 
-// Successor returns the node that joined after a node and now has its address. An older node at that address does not
-// count: the two may have exchanged their addresses.
+// Successor returns the node that joined after the node id, and now has its address. The node id must exist in d. The control
+// plane takes a live successor as evidence that a dead node will not return, and removes the dead one early if it has no
+// replicas.
+//
+// An older node at that address does not count, because the two may only have exchanged their addresses.
 func Successor(d *message.Directory, id message.NodeID) (message.NodeID, bool) {
 	address := d.Node(id).Address
 	for _, n := range d.Nodes[id+1:] {

@@ -7,8 +7,17 @@ import (
 	"dmalloc/message"
 )
 
+// This file has what it takes to change the number of replicas, as the command `replicas` does. The client calls CheckReplicas,
+// and then records the new number in the directory. The rules of the planner (next.go) do the rest, one change at a time:
+//
+//	replace           adds the owners that a company lacks (in next.go)
+//	trim              removes an owner from a company that has too many
+//	cancelTrim        takes such a removal back, if other owners fail before it has finished
+//	layOutRegisters   gives the registers the layout that WantedLayout computes
+
 // CheckReplicas returns an error if the companies cannot have n owners each. running reports whether a node is up. If needs is
-// not nil, the caller must record it with the change; see [Fit].
+// not nil, the caller must record it with the change; see [Fit]. The errors are fragments, which the caller puts after "cannot
+// change the number of replicas to N:".
 func CheckReplicas(
 	d *message.Directory,
 	n int,
@@ -28,8 +37,8 @@ func CheckReplicas(
 		return nil, message.Errorf(message.InvalidArgument, "the registers are confined to %d of the nodes; give them more with `reg spread` first", len(d.Registers.Members))
 	}
 
-	// Refuse to reduce the number while an owner is down. The planner may not know that yet, and would drop a live replica
-	// instead.
+	// Refuse to reduce the number while an owner is down. trim removes unreachable owners first, but the planner may not have
+	// noticed the failure yet. It would then remove a live owner, and keep the one that is down.
 	for _, x := range d.Present() {
 		if n < CompanyFactor(d) && !running(x.ID) && len(owned(d, x.ID)) > 0 {
 			return nil, message.Errorf(message.InvalidArgument, "node %s has replicas, but is unreachable; first restart it, or run `node remove %[1]s`", x.ID)
@@ -54,13 +63,15 @@ func (p *planner) trim() (Change, bool) {
 	absent := func(n message.NodeID) bool { return !p.isUsable[n] || p.down(n) || p.away(n) }
 	unreliable := func(o message.Owner) bool { return p.excluded(o.Node) || p.down(o.Node) }
 	for _, c := range p.byRisk() { // the companies that have a majority
-		// Compare with the full replication factor, which the number of usable nodes does not limit here.
+		// The last argument of wantedAmong is the number of available nodes. MaxReplicas sets no limit, so a company does not
+		// lose owners merely because few nodes are usable now.
 		if c.Changing() || len(c.Owners) <= wantedAmong(p.d, c.ID, message.MaxReplicas) {
 			continue
 		}
-		// The directory's wanted size depends on which nodes are available. Compute it again without the absent ones.
+		// The directory may be meant to shrink because fewer owners can be spread better over the zones (directorySize). That
+		// plan can count on nodes that are not running. So compute the size again without those, and shrink only if that agrees.
 		if c.ID == 0 && !OnEveryNode(p.d.Settings) && len(c.Owners) <= directorySize(p.d, CompanyFactor(p.d), absent) {
-			continue // a smaller directory would be safer only if nodes that are not running were available
+			continue
 		}
 
 		// In each comparison, the greater owner is the better one to remove.
@@ -83,9 +94,10 @@ func (p *planner) trim() (Change, bool) {
 func (p *planner) cancelTrim() (Change, bool) {
 	cannotVote := func(o message.Owner) bool { return o.Joining || p.dead(o.Node) || p.away(o.Node) }
 	for _, c := range p.byRisk() {
+		// For example, one of 4 voters is leaving, and two others are unreachable. Only 1 of the 3 that remain would be live.
 		live := slices.DeleteFunc(slices.Clone(c.Owners), cannotVote)
 		_, voters := p.countVoters(c)
-		needsAllLive := len(live)-1 <= (voters-1)/2 // the others would not be a majority
+		needsAllLive := len(live)-1 <= (voters-1)/2 // without one live voter, the other live ones would not be a majority
 		for _, o := range live {
 			canStay := o.Leaving && p.isUsable[o.Node] && !p.down(o.Node)
 			if canStay && needsAllLive && p.d.Format() >= message.ReplicasFormat {
@@ -113,6 +125,7 @@ func RegistersIgnoreSites(d *message.Directory) bool {
 // WantedLayout returns the layout that the registers should have: the number of replicas, and the sites of the nodes by which
 // these are spread. It has sites only if they can affect the placement, because older clients do not know them.
 func WantedLayout(d *message.Directory) message.RegisterLayout {
+	// RegisterReplicas is 0 until a user sets it. The registers then keep their present number of replicas.
 	l := message.RegisterLayout{Replicas: cmp.Or(d.RegisterReplicas, d.Registers.Replicas)}
 	var all, present []Site
 	for _, n := range d.Nodes {
@@ -129,6 +142,7 @@ func WantedLayout(d *message.Directory) message.RegisterLayout {
 		someShareHost := 1 < host && host < len(present)
 		return someShareZone || someShareHost
 	}
+	// They also matter only if there are more nodes than replicas, because otherwise every node has every register.
 	mayUseSites := d.Format() >= message.ReplicasFormat && !RegistersIgnoreSites(d)
 	if mayUseSites && l.Replicas < len(present) && slices.ContainsFunc(present, sharesWithSome) {
 		l.Sites = all
@@ -145,7 +159,7 @@ func (p *planner) layOutRegisters() (Change, bool) {
 	if len(r.Members) == 0 || len(r.Next) > 0 || want.Equal(r.Layout()) { // no registers, a change in progress, or nothing to do
 		return Change{}, false
 	}
-	if signed && len(r.Members) < want.Replicas {
+	if signed && len(r.Members) < want.Replicas { // signed registers need a member for every replica
 		return Change{}, false
 	}
 
