@@ -22,8 +22,13 @@ import (
 //
 // Clients may still have versions of keys from before the restore, so no version may be issued again. The high bits of a version,
 // above message.IndexBits, are the generation that has issued it. Two fields of the directory keep the versions growing:
-// MinGeneration is the lowest generation that a restore or a recovery may start, and companies issue only versions above
-// VersionFloor.
+//
+//	MinGeneration  the lowest generation that a restore or a recovery may start
+//	VersionFloor   companies issue only versions above it
+//
+// For example, two companies are in the generations 1 and 4, and the snapshot is from an earlier one. The restore raises
+// MinGeneration to 5, and VersionFloor to 5<<IndexBits. Both companies start generation 5, whose versions exceed all earlier
+// ones.
 
 const (
 	idBytes = 32 // length of a snapshot ID
@@ -108,7 +113,8 @@ func addSnapshot(d *message.Directory, data []byte) company.Result {
 	}
 
 	if i := findSnapshot(d, s.ID); i >= 0 {
-		// The snapshot is already listed, and has been loaded again. Newer formats move it to the end, so that `last` names it.
+		// The snapshot is already listed, as when a user loads the same file again. Newer formats move it to the end of the list,
+		// so that the name `last` refers to it.
 		if listed := d.Snapshots[i]; d.Format() >= message.RelistFormat {
 			// Retention and backups rely on the order of the scheduled snapshots. So if this one moves past another scheduled
 			// one, it no longer counts as scheduled.
@@ -193,7 +199,9 @@ func restore(d *message.Directory, data []byte) company.Result {
 	for _, c := range d.Companies {
 		raiseMinGeneration(d, c.Generation+1)
 	}
-	// NextGeneration depends on VersionFloor and on the companies' generations. The following lines change both, so it uses a copy.
+	// NextGeneration depends on VersionFloor and on the companies' generations, and the following lines change both. It is
+	// therefore called on old, a copy from before those changes. Otherwise each restored company could raise the generation of
+	// the next.
 	old := d.Clone()
 	d.VersionFloor = max(d.VersionFloor, d.MinGeneration<<message.IndexBits) // above every version of an earlier generation
 	for i, x := range r.Companies {
@@ -207,9 +215,12 @@ func restore(d *message.Directory, data []byte) company.Result {
 		if why := addSnapshot(d, message.JSON(r.Undo)); why.Code != message.Done {
 			return why
 		}
-		// The registers are written after this entry, with the timestamp RegisterTS, which is 0 if the snapshot has none.
-		// d.Restoring stays set until someone reports that they have been written, so set it only if such a report will come. For
-		// signed registers only the client can send it, and an older client does not. It is recognized by its lack of MinGeneration.
+		// The registers are written after this entry, with the timestamp RegisterTS, which is 0 if the snapshot has no registers.
+		// d.Restoring stays set until someone reports that they have been written, so set it only if such a report will come:
+		//
+		//   - For plain registers it always does, because the nodes finish the restore if the client does not (FinishesRestores).
+		//   - For signed registers only the client can report, and an older client does not. A request without a MinGeneration
+		//     comes from such a client.
 		endIsReported := !d.Settings.Signed || r.MinGeneration != 0
 		if r.RegisterTS != 0 && d.Format() >= message.RestoringFormat && endIsReported {
 			d.Restoring = &message.Restore{Undo: r.Undo, RegisterTS: r.RegisterTS}
@@ -221,7 +232,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	d.Names = r.Names
 	d.MoreNames = false
 	d.Tables = r.Tables
-	for i, x := range r.Companies {
+	for i, x := range r.Companies { // restoreOne has created those that the cluster lacked
 		// If the request has only some of the names, the rest must be loaded from the companies that start from the snapshot.
 		d.Companies[i+1].Unindexed = HasTags(d) && r.MoreNames && x.Image != ""
 	}
