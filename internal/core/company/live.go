@@ -23,7 +23,7 @@ import (
 // MaxAhead is how many versions a leader can reserve at once.
 const MaxAhead = 1 << 20
 
-// The outcome of one row of a PAGEOUT.
+// The outcome of one row of a PAGEOUT. Despite these names, a row holds a document and not a page of memory.
 const (
 	PagedOut    = iota // the document is in the log
 	PageChanged        // the stored version is not the one that the leader expects, or a transaction has locked the key
@@ -33,7 +33,7 @@ const (
 // maxGaps is the number of leader changes for which a company remembers the versions that may have been lost.
 const maxGaps = 64
 
-// versionGap is the range of versions between Before and Version, both exclusive.
+// versionGap is the range of versions between Before and Version, both exclusive. The gap from 121 to 200 is {120, 201}.
 type versionGap struct{ Before, Version uint64 }
 
 // liveLog tracks the versions that leaders may have acknowledged without writing them back, from format 7 on.
@@ -55,15 +55,17 @@ func (l *liveLog) notePageOut(term uint64, q message.PageOutRequest, reserved me
 		l.open = versionGap{Before: reserved.After}
 	}
 
-	// The gap shrinks from below as the leader writes back, and grows above as it reserves more.
-	l.open.Before = max(l.open.Before, min(q.Written, reserved.After)) // the min keeps the new reservation inside the gap
+	// The gap shrinks from below as the leader writes back, and grows above as it reserves more. The leader cannot have written
+	// back the versions that this PAGEOUT reserves, so Before never passes reserved.After.
+	l.open.Before = max(l.open.Before, min(q.Written, reserved.After))
 	if q.Reserve > 0 {
 		l.open.Version = reserved.Last + 1
 	}
 }
 
-// noteArrival records a document that has moved here. Another company issued its versions, so they must not count as lost. It
-// therefore forgets the gaps that begin below the document's version, and raises the start of the open one.
+// noteArrival records a document that has moved here with its version. Another company issued the document's versions, so they
+// may fall into this company's gaps by coincidence, and a watcher would then take them for lost. To prevent that, noteArrival
+// forgets the gaps that begin below the document's version, and raises the start of the open gap to that version.
 func (l *liveLog) noteArrival(version uint64) {
 	overlaps := func(x versionGap) bool { return x.Before < version }
 	if slices.ContainsFunc(l.lost, overlaps) {
@@ -87,7 +89,8 @@ func (c *Company) AppendGaps(rows []byte) []byte {
 //   - A row whose key is only a table ID gives all keys of that table new versions. A new leader begins with this renewal, because
 //     it cannot know which versions its predecessor issued.
 //
-// The reply's Data has one byte for the outcome of each row, followed by rows that list the renewed keys.
+// The reply's Data has one byte for the outcome of each row, followed by rows that list the renewed keys. A row that fails does
+// not stop the others, and the versions are reserved in any case.
 func (c *Company) pageOut(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
@@ -139,7 +142,8 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 	if c.redirectTarget(r.Key, 0) != 0 { // the key has moved to another company
 		return PageChanged
 	}
-	old, _ := c.tables.keys.Find(r.Key)
+	old, _ := c.tables.keys.Find(r.Key) // an absent key has version 0
+
 	if old.Version == r.Version { // already written back, although the leader does not know it
 		return PagedOut
 	}
@@ -150,6 +154,7 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 		items[0] = message.Item{Kind: message.DropKey, Key: r.Key}
 	}
 
+	// The row must replace the version that the leader expects, with a greater one that has been reserved (PAGEOUT1, PAGEOUT2).
 	sameBase := old.Version == r.Before
 	advances := r.Version == 0 || r.Version > old.Version // version 0 removes the document
 	reserved := r.Version <= c.tables.newest
@@ -157,8 +162,8 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 		return PageChanged
 	}
 
-	// The function exempts the change from the capacity: the leader has acknowledged the document already, perhaps before an upgrade
-	// made the keys count toward the capacity.
+	// The last argument of placeNow makes a full company accept the document, as far as its reserve allows (keyspace.go). The
+	// leader has acknowledged the document already, perhaps before an upgrade made the keys count toward the capacity.
 	places, refused := c.placeNow(e, items, func() bool { return true })
 	if refused != nil {
 		return PageNoSpace
@@ -203,7 +208,7 @@ func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
 }
 
 // Version returns a key's version, or 0 if it is absent. free is true if the key has not moved to another company, and no
-// prepared transaction has locked it.
+// prepared transaction has locked it. The write-back cache asks this before it serves a document from memory.
 func (c *Company) Version(key []byte) (version uint64, free bool) {
 	k, _ := c.tables.keys.Find(key)
 	// A removal conflicts with every lock on the key, so asking whether one would be allowed finds them all.
@@ -212,7 +217,8 @@ func (c *Company) Version(key []byte) (version uint64, free bool) {
 }
 
 // PreparedItems returns the items that COMMITPREPARED of txn would apply, or none if it has ended. known is false for an unknown
-// transaction.
+// transaction. A COMMITPREPARED carries no items, so the write-back cache calls this to see whether one touches a live namespace.
+// Salvage uses it too.
 func (c *Company) PreparedItems(txn message.Txn) (items []byte, known bool) {
 	if p, prepared := c.prepared.Get(&preparedTxn{txn: txn}); prepared {
 		return p.data, true

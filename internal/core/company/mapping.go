@@ -17,14 +17,18 @@ import (
 // units. A unit's loan says whether programs may have copies of it (LentToRead), or newer data than the company (LentToWrite).
 //
 // Mapping.Token tells a mapping from earlier ones at the same address. Mapping.Epoch grows when its members change, which makes
-// the steps of a former home fail. A member whose lease has expired is absent, and the mapping awaits its return.
+// the steps of a former home fail. A member whose lease has expired is absent. Its programs may still run, so the mapping lists
+// it in Awaited, and does not end until the member has joined again or a user has closed the mapping.
+//
+// A scratch mapping is the heap of a parallel program (a job). Its pages are saved only on request, and heap snapshots omit it.
 //
 //	MAP1  Only the mapping's home may read a unit that is lent for writing, or change a unit that is lent at all.
 //	MAP2  A loan conflicts with leases and prepared transactions in the same way as a lease.
 //	MAP3  An allocation is not freed while a member of its mapping is present.
 
-// Closing is the Value of a refusal that lasts until a mapping is closed. The Value of any other refusal that a mapping causes is the
-// strongest message.Loan that the request tolerates.
+// A refusal that a mapping causes says in its Value what must happen before the request can succeed, so that the leader can bring
+// that about (package lessor). Normally the Value is the strongest message.Loan that the request tolerates, and the programs must
+// return stronger ones. Closing is the Value if that is not enough, and the mapping must be closed.
 const Closing = uint64(message.LentToWrite) + 1
 
 const (
@@ -138,9 +142,14 @@ func parseMapStep(e *entry, m *message.Message, s *message.MapStep) bool {
 
 // mapStep applies MAP. Its Value is the step. The steps are numbered in this order, on which the comparisons in this file rely:
 //
-//   - Users open a mapping (MapOpen, the first), close or unlink it, or accept the loss of the pages that absent members held.
-//   - Members join and leave, borrow and return units, and save written pages. The leader expires a member (MapExpire, the last).
-//   - MapCreate and MapChange create and modify shared memory objects. file.go applies them.
+//	MapOpen, MapClose    create the mapping; remove it
+//	MapAccept            accept the loss of the pages that absent members held
+//	MapUnlink            free the allocation when the last member has left
+//	MapJoin, MapLeave    add a member; let one leave
+//	MapLend, MapReturn   raise the loan of some units; lower it
+//	MapSave              store the pages that programs have written
+//	MapExpire            record that a member's lease has expired, as the leader has decided
+//	MapCreate, MapChange create a shared memory object; modify one. file.go applies these two.
 func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	var s message.MapStep
 	if !parseMapStep(e, m, &s) {
@@ -163,10 +172,11 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 		return *refused
 	}
 
-	if m.Value == message.MapSave {
+	if m.Value == message.MapSave { // coherence.Step has only checked this step; saveMapped computes and stores its result
 		return c.saveMapped(old, m)
 	}
-	// Record when the loss of the pages that absent members held was accepted.
+	// Record the index at which a loss of pages was accepted. A mapd notices the loss by comparing it with the index that it
+	// knew.
 	if m.Value == message.MapAccept && e.format >= message.AcceptedFormat && len(old.Absent()) > 0 {
 		x.Accepted = e.index
 	}
@@ -220,7 +230,8 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 }
 
 // checkMapStep refuses a step that conflicts with the company's term, prepared transactions, leases or the mapping's users. x is
-// the mapping before the step. The three cases of closing depend on their order: Discards is a special kind of MapClose.
+// the mapping before the step. A step that matches no case has no such conflicts. The three cases of closing depend on their
+// order: Discards is a special kind of MapClose.
 func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message.MapStep) *Result {
 	off := c.off(x.Address)
 	switch {
@@ -331,7 +342,8 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 	return a
 }
 
-// orphanMaps marks the pages of all mappings as lost, after a restore or a recovery.
+// orphanMaps marks the pages of all mappings as lost, because programs may have written any of them before the company was
+// restored or recovered. Renew calls it. Each mapping gets token as its new Token, so steps that name the old one are refused.
 func (c *Company) orphanMaps(token uint64) {
 	for _, x := range c.Mappings() {
 		c.maps.ReplaceOrInsert(coherence.Orphan(x, token))

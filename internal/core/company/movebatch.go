@@ -75,6 +75,10 @@ func keyLeaves(source message.CompanyID, r *slots.Record, key []byte) bool {
 //
 // A mirrored document has a second key with the same suffix, the note that stores its replication state. The two are adjacent in
 // the order of the move, and a batch separates them only if they do not fit into a message together.
+//
+// So there are two kinds of limits. maxScan and the limits of the request are soft: a batch exceeds them to include a note.
+// fetchBytes is hard. For example, let MaxKeys be 2, and let the documents A, B and C leave, of which B has a note. The batch is
+// then A, B and the note of B, and planMove returns the key of C.
 func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, maxScan int) []byte {
 	items, _ := message.ParseItems(m.Data) // the company has checked them
 	r, ranges := splitMove(items)
@@ -116,7 +120,8 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, 
 			if size+cost > fetchBytes { // the key cannot join the batch, even to stay with its document
 				return key
 			}
-			// A document and its note stay in one batch. Adjoins reports whether two keys are such a pair.
+			// A document and its note stay in one batch. Adjoins reports whether two keys are such a pair. An empty batch is
+			// never full, so there is a previous entry.
 			previous := slots.PositionOf(entries[i-1].key)
 			if !slots.PositionOf(k.key).Adjoins(previous) {
 				return key
@@ -139,7 +144,8 @@ type moveBatch struct {
 	Reply  message.OutboundReply
 }
 
-// Add adds the keys that leave the range of a MoveKeys. value reads a key's value. Add reports whether all of the keys fit.
+// Add adds the keys that leave the range of a MoveKeys. value reads a key's value. Add reports whether all of the keys fit. They
+// may not, because planMove chose the range before it was locked, and writers may have added keys in between.
 func (b *moveBatch) Add(tree *keytree.Tree, x *message.Item, value func(keytree.Entry) []byte) bool {
 	fits := true
 	tree.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
@@ -168,11 +174,16 @@ func (b *moveBatch) Add(tree *keytree.Tree, x *message.Item, value func(keytree.
 	return fits
 }
 
-// moveExempt reports whether items are a step of a move that a full company must accept: one that brings no keys, or that brings them
-// back. Otherwise keys could not leave a full company, and a move between two full ones could neither finish nor be canceled.
+// moveExempt reports whether items are a step of a move that this company must accept even if it is full. Company.place asks it.
+// There are two such steps:
 //
-// The reserve does not limit such a step (KEYS4), because writers may have refilled all the space that the move had freed. The excess
-// is at most what the target held. It cannot accumulate, since the company accepts no new data until it is within its capacity.
+//   - The step sets the record, but brings no keys, as in the source company. Otherwise keys could not leave a full company.
+//   - The step brings keys back, because the move was canceled. Otherwise a move between two full companies could neither finish
+//     nor be canceled.
+//
+// The reserve (keyspace.go) does not limit such a step (KEYS4), because writers may have refilled all the space that the move had
+// freed. The company then exceeds its capacity by at most the keys that return. That excess cannot accumulate, since the company
+// accepts no new data until it is within its capacity.
 func moveExempt(items []message.Item) bool {
 	at := slices.IndexFunc(items, setsRecord)
 	if at < 0 {
