@@ -2,11 +2,19 @@ package document
 
 import "slices"
 
-// Diff returns the changes that turn from into to, in the order links, removals, modifications, moves and insertions. Insertions
-// use positions in the new document. Either both documents must be keyed, or neither.
+// Diff returns the changes that turn from into to. Either both documents must be keyed, or neither.
+//
+// The changes are meant to be applied in order: links, removals, modifications, moves and insertions. So the position in a move
+// counts only the entries that both documents have, and the position in an insertion is that in the new document. For example,
+// from the entries A B C D to A D X B:
+//
+//	change          entries afterwards
+//	remove C        A B D
+//	move B to 2     A D B
+//	insert X at 2   A D X B
 func Diff(from, to *Document) []Change { return diff(from, to, nil) }
 
-// diff is Diff under a guard.
+// diff is Diff under a guard, which may be nil. If the guard stops the work, moves are missing from the result.
 func diff(from, to *Document, g *guard) []Change {
 	var changes []Change
 	if from.Head != to.Head {
@@ -33,7 +41,8 @@ func diff(from, to *Document, g *guard) []Change {
 		newPosition[newPart[i].ID] = i
 	}
 
-	// Removals and modifications.
+	// Find the removals and the modifications. The modifications are collected separately, because they follow all removals. The
+	// prefix and the suffix have the same IDs in both documents, but their entries may still have been modified.
 	var modified []Change
 	modify := func(was, is *Entry) {
 		if was.Sig != is.Sig {
@@ -58,8 +67,12 @@ func diff(from, to *Document, g *guard) []Change {
 	}
 	changes = append(changes, modified...)
 
-	// Moves: rank the common entries by their new positions, and sort that permutation. Each step of the sort is one move. A
-	// keyed document is sorted by ID, so it has none.
+	// Find the moves. A keyed document is sorted by ID, so it has none.
+	//
+	// The new positions in places also count the inserted entries, which are not there yet when the moves are applied. So each
+	// position is first replaced by its rank, which counts only the common entries. That makes places a permutation, and each
+	// step that sorts it is one move. In the example of Diff, newPart is D X B, and places goes from [2 0] (for B and D) to [1
+	// 0].
 	common := slices.Sorted(slices.Values(places)) // by rank, the position in newPart
 	if !from.Keyed {
 		ranks := make([]int32, len(newPart))
@@ -69,13 +82,15 @@ func diff(from, to *Document, g *guard) []Change {
 		for i, at := range places {
 			places[i] = ranks[at]
 		}
-		greedyLimit := 8 * len(places)                    // MaxChangeList depends on this
+
+		// Sorting the rest takes at most one more move for each entry. MaxChangeList relies on the total of nine.
+		greedyLimit := 8 * len(places)
 		for _, m := range moves(places, greedyLimit, g) { // m is the rank of a moved entry, and so its target among the common ones
 			changes = append(changes, Change{Kind: Move, Index: same + int(m), Entry: Entry{ID: newPart[common[m]].ID}})
 		}
 	}
 
-	// Insertions: the entries of newPart that are not common.
+	// The entries of newPart that are not common are insertions. common is sorted, so the loop consumes it from the front.
 	var inserted []Change
 	for i := range newPart {
 		if len(common) > 0 && common[0] == int32(i) {
@@ -117,6 +132,7 @@ func moves(p []int32, limit int, g *guard) (moved []int32) {
 		move(furthest)
 	}
 
+	// The greedy moves have not sorted p. The elements before i are in place now, and stay there.
 	for i := 0; i < len(p) && g.step(len(p)); i++ {
 		if at := slices.Index(p, int32(i)); at != i {
 			move(at)
