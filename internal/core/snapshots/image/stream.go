@@ -37,7 +37,7 @@ func (s *Stream) Write(p []byte) (int, error) {
 		return 0, s.err
 	}
 	s.buf = append(s.buf, p...)
-	for len(s.buf) >= 2*maxChunk { // split an oversized element
+	for len(s.buf) >= 2*maxChunk && s.err == nil { // split an oversized element
 		s.cut(maxChunk)
 	}
 	return len(p), s.err
