@@ -27,14 +27,22 @@ import (
 type Runs interface {
 	// Take allocates a block of size bytes, all zero. It returns false if none is available.
 	Take(size uint64) (message.Allocation, bool)
-	// Handed finds the run of a block that the node has allocated. session and number identify the run, and handed is how many of
-	// its blocks the node has allocated. ok is false if the block is in no run, or if its company already knows of it.
+	// Handed describes the run of the block at a, so that a FREE can carry the report that the company lacks. The run is
+	// identified by the session of the node's allocator and by its own number. handed is how many of its blocks the node has
+	// allocated. ok is false if the block is in no run, or if its company already knows of it.
 	Handed(a message.Addr) (session, number, handed uint64, ok bool)
 	// Tell reports all allocations made so far to their companies.
 	Tell(ctx context.Context) error
 }
 
-// preallocCache is the client's state for preallocated blocks that it gets from its node, if that is another process.
+// preallocCache is the client's state for the blocks that it gets with TAKE, from a node in another process. It has three
+// independent parts:
+//
+//   - The node is skipped for a while after it has failed to answer, so that not every Malloc waits for it. Malloc then goes
+//     through a company's log.
+//   - A block is late if the reply to its TAKE arrived after Malloc had stopped waiting. The node has allocated it, so the next
+//     Malloc of the same size gets it.
+//   - A block is recent for runReportDelay after it was taken. Only the free of a recent block needs a TELL first.
 type preallocCache struct {
 	mu        sync.Mutex
 	skipUntil time.Time                  // the node did not respond, so it is not asked until then
@@ -63,7 +71,8 @@ func (c *preallocCache) takeLate(size uint64) (message.Allocation, bool) {
 	return message.Allocation{}, false
 }
 
-// addLate keeps a block whose Malloc has stopped waiting.
+// addLate keeps a block whose Malloc has stopped waiting. If maxLateBlocks are kept already, the block is dropped without being
+// freed.
 func (c *preallocCache) addLate(a message.Allocation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -238,7 +247,8 @@ func (h *Heap) reportRuns(ctx context.Context) {
 	}
 }
 
-// sendTell asks the node to report the block at a, or all blocks if a is 0. It skips a node that was recently silent.
+// sendTell asks the node to report the block at a to its company, or all blocks if a is 0. It skips a node that was recently
+// silent. A failure is not returned, because the free or the listing goes ahead in any case.
 func (h *Heap) sendTell(ctx context.Context, a message.Addr) {
 	if h.prealloc.shouldSkipNode() {
 		return

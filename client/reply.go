@@ -33,8 +33,10 @@ func (r *request) drainEvents(ctx context.Context) *message.Message {
 	}
 }
 
-// handleEvent handles an event of the attempt t. It returns a final reply, or else the node that a redirect names, or NoNode. It
-// ignores an event without an attempt: that attempt was abandoned, or belonged to an earlier use of this request.
+// handleEvent handles an event of the attempt t. It returns the final reply, if the event is one. Otherwise the second result
+// is the node that a redirect names, or NoNode.
+//
+// t is nil if the event's attempt was abandoned, or belonged to an earlier use of this request. Such an event is ignored.
 func (r *request) handleEvent(ctx context.Context, t *attempt, event attemptEvent) (*message.Message, message.NodeID) {
 	if t == nil {
 		return nil, message.NoNode
@@ -70,7 +72,9 @@ func (r *request) handleEvent(ctx context.Context, t *attempt, event attemptEven
 		}
 		return nil, redirect
 	}
-	if !r.afterFinalReply(ctx, event.m) { // the reply is from another generation of the company than the caller's command
+	// A command of several steps must not mix the states before and after a restore or a recovery. afterFinalReply discards a
+	// reply from another generation of the company than the one that the command began in.
+	if !r.afterFinalReply(ctx, event.m) {
 		return nil, message.NoNode
 	}
 	r.measureReply(t.to, reply, took)
@@ -187,15 +191,17 @@ func (r *request) noteSilence(n message.NodeID, err error) {
 	r.traceNote("node %s: %v", n, err)
 }
 
-// resolveRead handles the reply a to a read that overlaps prepared transactions. The reply has the bytes without their changes,
-// followed by a list of the transactions. resolveRead asks the home company of each for its state:
+// resolveRead handles the reply a to a read that overlaps prepared transactions. The reply has the bytes without the changes of
+// those transactions, followed by a list of them. Whether the bytes are current depends on the transactions' outcomes, so
+// resolveRead asks the home company of each:
 //
-//   - If all are undecided, the bytes are correct, and resolveRead returns them as the final reply.
-//   - If one has committed, resolveRead commits it in this company too, and reads again.
-//   - If one has ended at its home, it may have been committed here since the read, so the caller must retry. If the transaction
-//     is still prepared in the next reply, it was aborted, and is ignored.
+//   - Undecided: the transaction had not committed when the bytes were read, so they are right without it.
+//   - Committed: the bytes are outdated. resolveRead commits the transaction in this company too, and reads again.
+//   - Ended: the transaction was either aborted, or committed and is no longer prepared anywhere. The home does not say which.
+//     resolveRead notes it in r.endedTxns, and has the read repeated. If the next reply still lists it as prepared, it must
+//     have been aborted, so the bytes are right without it.
 //
-// A nil result makes the caller retry.
+// resolveRead returns the final reply, or nil if the caller must repeat the read.
 func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.Message {
 	if uint64(len(a.Data)) < a.Size { // a.Size is the number of bytes that precede the list
 		return nil
@@ -207,7 +213,7 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 
 	for _, d := range doubts {
 		if slices.Contains(r.endedTxns, d.Txn) {
-			continue
+			continue // it had ended before this read and is still prepared, so it was aborted
 		}
 		m := message.New(message.LOOK) // with a transaction, LOOK asks for its state
 		m.Txn = d.Txn

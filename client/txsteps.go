@@ -62,7 +62,9 @@ type stepKey struct {
 // stepOps are the operations that determine a transaction's outcome. Do not reorder them: sequence numbers depend on the order.
 var stepOps = [...]message.Op{message.RESERVE, message.PREPARE, message.CHANGE}
 
-// do is Heap.do for a logged message of the attempt, whose Heap is h.
+// do sends a logged message of the attempt, in place of Heap.do. h is the attempt's own Heap. A step normally gets the client
+// ID of h and a deterministic sequence number. With inOrder, it is numbered like any other request of base instead. That option
+// is for a transaction with a fresh ID, which nobody repeats.
 func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	kind := slices.Index(stepOps[:], m.Op)
 	if kind < 0 {
@@ -90,7 +92,8 @@ func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *messa
 	return r.answer()
 }
 
-// record notes whether one of the stepOps may have been applied, and at which log index.
+// record notes the log index of the reply to a step. If the step is the CHANGE that commits the transaction, it also notes
+// whether that may have been applied.
 func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,17 +150,20 @@ func (s *txSteps) noteValidation(c message.CompanyID, a *message.Message) {
 	}
 }
 
-// commitOnce commits a transaction at most once, however often it is called with the same id. build adds the checks and changes,
-// and may run several times. commitOnce retries as long as only other transactions block this one.
+// commitOnce commits a transaction at most once, however often it is called with the same id. build adds the checks and
+// changes, and runs once for each attempt. commitOnce makes another attempt if the last one was aborted, or blocked by other
+// transactions. The variable try numbers these attempts. The parameter attempt is unrelated to them: it describes this whole
+// repetition, for example its age, and all messages carry it.
 //
-// Each attempt has its own client ID, and companies remember their refusals, so a repetition replays all attempts in order. To keep
-// them few, commitOnce polls a blocking transaction with reads, which are not remembered. If ctx ends meanwhile, it returns a
-// blockedError.
+// Each attempt has its own client ID, and companies remember their refusals. A repetition therefore replays the earlier
+// attempts in order. For example, if attempts 0 and 1 were blocked and attempt 2 committed, a repetition gets the two stored
+// refusals, and then the stored success. To keep the attempts few, commitOnce waits for a blocking transaction by polling it
+// with reads, which companies do not remember. If ctx ends meanwhile, it returns a blockedError.
 //
-// After long contention there are so many attempts that a repetition would time out while it replays them. So it replays only the
-// first few (maxReplayedAttempts), and then jumps to the furthest attempt that this process has reached, which h.progress
-// records. The jump is safe only if the companies still have the replies to the skipped attempts. They do if the first replies
-// carry the same log indexes as before, so those indexes are part of progressKey, under which h.progress records the attempt.
+// After long contention, a repetition could time out while it replays the attempts. So once try exceeds maxReplayedAttempts, it
+// jumps to the furthest attempt that this process has reached, which h.progress records under progressKey. The jump is safe
+// only if the companies still have the replies to the skipped attempts. They do if the first replies carry the same log indexes
+// as before. Those indexes are therefore part of progressKey: if they differ, no record is found, and nothing is skipped.
 func (h *Heap) commitOnce(
 	ctx context.Context,
 	id message.ClientID,

@@ -114,8 +114,12 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 		return message.Lease{}, err
 	}
 
-	// A stale block list would send the request to the wrong place, and a holder cannot detect that. Without a list, Locate returns
-	// the home company, whose address range contains a. That is right unless a is in a later block of a spanning allocation.
+	// RELEASE must name the page's backing address. A cached block list may be stale, and the holder cannot detect that, so
+	// Release does not use the cache. It makes up to two attempts instead:
+	//
+	//   - The first assumes that the page is stored at a itself, which is what Locate returns without a block list. That is
+	//     right unless a is in a later block of a spanning allocation.
+	//   - If the holder has no lease there, the second asks the cluster where the page is stored, and releases that address.
 	holder := lc.b.Holder()
 	lc.b.ForgetBlocks(a)
 	p, err := lc.b.Locate(ctx, a)
@@ -126,8 +130,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	// A Fenced reply lists in Blocks the ranges whose buffered writes were lost, if there are any.
 	answer, err := lc.release(ctx, holder, p)
 	if err == nil && answer.Status == message.Fenced && len(answer.Blocks) == 0 {
-		// The holder has no lease there, and reports no lost ranges. If a is in a block that another company stores, the lease
-		// is in that company.
+		// The holder has no lease there, and reports no lost ranges. Make the second attempt, if the page is stored elsewhere.
 		if q, ok := lc.lookUpPlace(ctx, a); ok && q.Backing != p.Backing {
 			answer, err = lc.release(ctx, holder, q)
 		}
@@ -228,7 +231,8 @@ func lostRanges(answer *message.Message) string {
 	return strings.Join(words, ", ")
 }
 
-// lookUpPlace asks the cluster where the bytes at a are stored, without using the cached block lists.
+// lookUpPlace asks the cluster where the bytes at a are stored, without using the cached block lists. It returns false if the
+// lookup fails, or if no block gives a backing address for a.
 func (lc LeaseClient) lookUpPlace(ctx context.Context, a message.Addr) (span.Place, bool) {
 	x, err := lc.b.Lookup(ctx, a)
 	if err != nil {
@@ -242,13 +246,15 @@ func (lc LeaseClient) lookUpPlace(ctx context.Context, a message.Addr) (span.Pla
 	return span.Place{}, false
 }
 
-// storesElsewhere reports whether the block b contains a, and its bytes are stored at another address, b.Behind.
+// storesElsewhere reports whether the block b contains a, and has a backing address (b.Behind). That address may equal
+// b.Address.
 func storesElsewhere(b message.Block, a message.Addr) bool {
 	contains := a >= b.Address && uint64(a-b.Address) < b.Size
 	return contains && b.Behind != 0
 }
 
-// blockOf returns the company, the address in that company, and the size of the block of x that contains a.
+// blockOf returns the company, the backing address and the size of the block of x that contains a. If no such block has a
+// backing address, it describes the whole allocation, in the company whose address range contains it.
 func blockOf(x message.Allocation, a message.Addr) (message.CompanyID, message.Addr, uint64) {
 	for _, b := range x.Blocks {
 		if storesElsewhere(b, a) {
@@ -346,7 +352,8 @@ func decodeLease(data []byte) (l message.Lease, err error) {
 	return l, nil
 }
 
-// DecodeList returns the leases that the data of a refusal lists, or nil if it lists none.
+// DecodeList returns the leases that the data of a refusal lists, or nil if it lists none. The list serves only to explain an
+// error, so malformed data counts as an empty list. Package client uses it for the leases that have blocked a request.
 func DecodeList(data []byte) (all []message.Lease) {
 	if len(data) == 0 {
 		return nil

@@ -14,6 +14,13 @@ import (
 	"dmalloc/message"
 )
 
+// The exported methods of MapClient are for programs. The exported functions are for dmalloc's own code, and package client
+// wraps them:
+//
+//	MapWith, MapStep, AtAddress   mapd opens, changes and queries the mappings of its programs
+//	Mapd, Mapds                   fetch the reports of the daemons
+//	Save                          a snapshot has the unsaved units written to the log
+
 // Backend is what shared memory needs from the client.
 type Backend interface {
 	rpc.Caller
@@ -129,7 +136,8 @@ func (mc MapClient) Unmap(ctx context.Context, a message.Addr) error {
 	return mc.mapStepIfMapped(ctx, a, message.MapClose)
 }
 
-// unsavedUnits counts the units of the mapping at a that have yet to be saved. ok is false if the company did not list them.
+// unsavedUnits counts the unsaved units of the mapping that contains a. MapStep uses the count to see whether saving advances.
+// ok is false if the company did not list its mappings.
 func (mc MapClient) unsavedUnits(ctx context.Context, a message.Addr) (n int, ok bool) {
 	c, _ := a.Company()
 	all, err := mc.listMappings(ctx, c)
@@ -242,8 +250,11 @@ func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all 
 	return all, nil
 }
 
-// Save writes the unsaved units of the companies' mappings to the log. A heap snapshot needs them saved too, but can wait only
-// briefly, so its client calls Save if that wait was not enough. Save reports whether there were mappings and all were saved.
+// Save writes the unsaved units of the companies' mappings to the log. A snapshot calls it when its first attempt to freeze the
+// companies has failed: a freeze needs those units saved, and can wait for that only briefly.
+//
+// The result tells the snapshot whether to try again at once. It is true if there was at least one mapping, other than a
+// scratch mapping, and nothing has failed.
 func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) {
 	for _, c := range of {
 		listCtx, cancel := rpc.WithTimeout(ctx, mc.b, time.Second)
@@ -288,7 +299,8 @@ func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page 
 	return r, err
 }
 
-// queryDaemons returns the report of each node in directory order. It is empty for a node that does not answer.
+// queryDaemons returns the report of each node, in the order of Directory.Nodes. page is as in Mapd. The report is zero for a
+// node that has left or does not answer. A node that does not answer is also recorded in the listing of ctx, if there is one.
 func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []message.MapdReport {
 	ctx, cancel := rpc.WithTimeout(ctx, mc.b, 2*time.Second)
 	defer cancel()

@@ -16,6 +16,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file finds and reports the replicas of signed registers that lie. Evidence takes this path:
+//
+//   - A client obtains it as a by-product of a read or write, or by an audit. An audit has one replica acknowledge the
+//     register's current value, and then reads the register from that replica. To the replica, this looks like an ordinary
+//     write and read.
+//   - accuse sends the evidence to the register's other replicas, whose nodes store it.
+//   - Liars collects the stored evidence from all nodes, and verifies it. Forgive makes the nodes discard it.
+
 const (
 	auditTimeout   = 400 * time.Millisecond // limits an audit and, separately, the report of its findings
 	auditAttempts  = 2                      // per replica, because one may lie intermittently
@@ -77,10 +85,15 @@ func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterI
 	return all
 }
 
-// AuditRegister tests the replicas of a signed register, and sends the evidence that it finds to the other replicas.
+// AuditRegister tests the replicas of a signed register, and sends the evidence that it finds to the other replicas. Nodes call
+// it in the background, for registers that were recently written.
 func AuditRegister(ctx context.Context, rc RegisterClient, id message.RegisterID) { rc.audit(ctx, id) }
 
-// audit reads a register, and then tests each replica with the value. It reports and returns the evidence that it finds.
+// audit reads a register, and then audits each replica with the value that it has read. It accuses the liars, and returns all
+// evidence that it has found.
+//
+// An audit stores only a value that is already certified, so it needs no writer key. Its errors are ignored, because a replica
+// that does not answer leaves no evidence.
 func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
 	limited, cancel := rpc.WithTimeout(ctx, rc.backend, auditTimeout)
 	defer cancel()
@@ -109,6 +122,7 @@ func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (foun
 		})
 	}
 
+	// Use ctx and not limited, because a silent replica may have used up the time of the audit.
 	rc.accuse(ctx, rc.shared.signer.throttleAccusations(found))
 	return found
 }

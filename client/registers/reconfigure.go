@@ -55,7 +55,7 @@ const reconfigurationPoll = 50 * time.Millisecond
 
 var errRegistersMoving = message.Errorf(message.Timeout, "the registers are still moving; the move continues in the background, and `reg members` shows when it is complete")
 
-// awaitReconfiguration waits until no membership change is in progress.
+// awaitReconfiguration waits until no move is in progress. It is for a retry whose change an earlier attempt has committed.
 func (rc RegisterClient) awaitReconfiguration(ctx context.Context) error {
 	return rc.awaitMove(ctx, func(ctx context.Context) bool {
 		d, err := rc.backend.Decided(ctx)
@@ -63,9 +63,11 @@ func (rc RegisterClient) awaitReconfiguration(ctx context.Context) error {
 	})
 }
 
-// awaitMove polls until done reports true. Besides its deadline, ctx may carry a timeout for one step of a long operation, which
-// wait.Step applies. A move may take any time, so that timeout does not end the wait. Each time that it expires, awaitMove only
-// checks that the move can still advance.
+// awaitMove polls until done reports true. A move may take any time, so awaitMove gives up only if ctx ends or the move is
+// stuck.
+//
+// Besides its deadline, ctx may carry a step timeout, which wait.Step applies. Each time that a step expires, awaitMove checks
+// that the move can still advance. If it can, another step begins.
 func (rc RegisterClient) awaitMove(ctx context.Context, done func(context.Context) bool) error {
 	for {
 		step, cancel := wait.Step(ctx)
@@ -78,9 +80,11 @@ func (rc RegisterClient) awaitMove(ctx context.Context, done func(context.Contex
 			return nil
 		}
 
-		// The move needs a quorum of the directory, of the current members, and of the next ones. Decided checks the first.
-		// checkNewMembers, despite its name, works for both sets of members. They are taken from the cached directory, which Decided
-		// has updated, because d cannot be used after an error.
+		// The move needs three quorums. Decided succeeds only if the directory has one. checkNewMembers then probes the current
+		// members, and the next ones.
+		//
+		// d is nil if Decided fails. So the members are taken from the cached directory, which Decided updates, and d is used
+		// only while err is nil.
 		d, err := rc.backend.Decided(ctx)
 		current := rc.backend.Directory().Registers.Members
 		next := rc.backend.Directory().Registers.Next
@@ -151,8 +155,11 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 	})
 }
 
-// checkNewMembers refuses a membership in which some shard has no reachable quorum. Once the change begins, every operation
-// also needs a quorum of the new replicas, and without one the change never ends.
+// checkNewMembers returns an error if, with these nodes as the members, some shard would have no reachable quorum.
+//
+// reconfigure calls it before a move. Once the move begins, every operation also needs a quorum of the new replicas, and
+// without one the move never ends. awaitMove calls it during a move, for the current members too, and replaces the error's
+// text.
 func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directory, nodes []message.NodeID) error {
 	// Build the configuration that the move would lead to. The layout is the number of replicas, and the nodes' zones and hosts.
 	layout := d.Registers.Target()

@@ -101,9 +101,13 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		defer registers.close()
 	}
 
-	// If the registers have no quorum but were never used, the snapshot leaves them out, provided that its note has space to say
-	// so. Otherwise the snapshot fails. If the registers are merely unavailable, that is reported after the cut. Any other error
-	// is reported at once.
+	// A failure to capture the registers has one of three consequences:
+	//
+	//   - They have no quorum, but were never used. The snapshot goes on without them, and its note says so. If the note has no
+	//     space for that, the next case applies.
+	//   - They could not be read (unreadableRegisters). The snapshot will fail, but registersErr is reported only after the
+	//     cut.
+	//   - Anything else has failed, such as their upload, or ctx has ended. The snapshot fails at once.
 	note := strings.TrimSpace(row.Note + " " + UnusedRegisters)
 	if registers.unused && len(note) <= message.MaxNote {
 		row.Note = note
@@ -116,7 +120,8 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		}
 	}
 
-	// The cut is tried even if the registers are unavailable, so that the error names all that has to be left out.
+	// Try the cut even if the registers could not be read, in order to give the right advice. If companies are unavailable too,
+	// the error advises leaving those out, which also leaves out the registers.
 	omitted := slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers }) // companies only
 	s, err := sc.cut(ctx, message.SnapCapture, message.SnapIrregular, omitted...)
 	s.registers = registers
@@ -182,7 +187,9 @@ func (sc SnapshotClient) cut(
 			return s, nil
 		}
 
-		// A program that maps an allocation may have dirty pages, whose lease prevents the freeze. Save those, and try again.
+		// A program that maps an allocation may have unsaved pages, and their lease prevents the freeze. The freeze then fails
+		// with Leased, or times out, which looks like an unreachable company. After the first failure of either kind, save such
+		// pages. If there were mappings and all were saved, try again at once.
 		code := message.CodeOf(err)
 		freezeRefused := len(s.unreachable) > 0 || code == message.Leased
 		if try == 1 && freezeRefused && sc.backend.SaveMapped(ctx, s.companies) {

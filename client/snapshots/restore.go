@@ -33,9 +33,13 @@ import (
 //
 // finishRestore then writes the snapshot's registers.
 //
-// An attempt compares two numbers of the directory. Its epoch grows when the directory changes, and the plan is valid only for
-// the epoch that it was made in. Its fence grows only with a restore. An attempt that is overtaken fails with Stale, and
-// restoreWithRetry starts another.
+// An attempt watches two numbers of the directory. If another change overtakes it, it fails with Stale, and restoreWithRetry
+// starts another attempt.
+//
+//   - The epoch grows with every change of the directory, and a plan is valid only for the epoch that it was made in. So
+//     raising the epoch cancels all planned restores, which is what fenceRestores does.
+//   - The fence (Directory.Fence) grows only when a restore commits; fenceRestores does not change it. It tells an attempt
+//     whether another restore has made the registers that it captured outdated.
 //
 // A company fails to start if an earlier restore has given it founders that cannot start their replicas (failedToStart). Such a
 // company has never served. A new restore must be possible then, so steps 1 and 3 leave it out of the undo snapshot.
@@ -137,8 +141,9 @@ func (sc SnapshotClient) pauseDirectory(ctx context.Context, d *message.Director
 	return sc.monitor(ctx, d.Present(), t)
 }
 
-// tryRestore is one attempt at a restore, except for the registers. It leaves what it has committed in plan. After Stale, the
-// caller plans the restore again.
+// tryRestore is one attempt at a restore, up to the writing of the registers, which finishRestore does. try counts the attempts
+// from 1. The plan is built in *plan, and has been committed if tryRestore succeeds. After Stale, the caller makes another
+// attempt.
 func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, plan *message.Restore) (r RestoreResult, err error) {
 	// Step 1. Check everything that can be checked while applications still run.
 	d, err := sc.backend.Decided(ctx)
@@ -476,8 +481,13 @@ func (sc SnapshotClient) planRestore(
 		}
 	}
 
-	// Choose the founders again and again, until no node is awaited. A node is awaited while it is still fetching or verifying
-	// its copy. If the awaited nodes stop making progress, the last choice stands, or its error if some company has no founder.
+	// Choose the founders repeatedly, because the choice improves as nodes fetch and verify their copies. A node is awaited
+	// while it is still doing so. In the loop, err is not nil if the latest choice has left some company without a founder. The
+	// loop ends in one of three ways:
+	//
+	//   - Every company has founders, and no node is awaited. That is the normal case.
+	//   - Some company has no founder, and every awaited node has searched for its part in vain. The restore fails.
+	//   - No awaited node has made progress for foundersTimeout. The latest choice stands, or the restore fails with err.
 	wait.Report(ctx, "planning the restore")
 	work := map[message.NodeID]uint64{} // the latest work counter of each awaited node
 	advanced := time.Now()              // when one of them last changed
@@ -653,9 +663,12 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 	return nil
 }
 
-// AbortRestore aborts an abandoned restore and releases its freeze on a company. The directory refuses that restore from then
-// on. If it has already committed, the freeze stays, because the company continues in a new generation. generation is that of the
+// AbortRestore aborts a restore whose client has disappeared, and releases its freeze on one company. The freeze of a restore
+// does not expire, so a node calls this when the client has given no sign of life for too long. generation is that of the
 // frozen company, and token is that of the freeze.
+//
+// The directory refuses that restore from then on. If the restore has already committed, the company continues in a new
+// generation. The old generation then stays frozen, because any write that it accepted would be lost.
 func AbortRestore(ctx context.Context, sc SnapshotClient, company message.CompanyID, generation, token uint64) error {
 	if err := sc.fenceRestores(ctx, ""); err != nil {
 		return err

@@ -234,11 +234,12 @@ func prepareValue(
 	return c, row, nil
 }
 
-// putContent sets a key that is derived from its value, unless it exists, and returns its version. A conflict is a success,
-// because it means that an equal value is already stored.
+// putContent sets a key that is derived from its value, unless the key exists, and returns its version. A conflict is a
+// success, because it means that an equal value is already stored. The version is then that of the existing key.
 //
-// The loop repeats only under an idempotency key, and only if the key was removed between the conflict and the reading of its
-// version, which is then 0.
+// Put reads that version after the conflict. Under an idempotency key, it can therefore report version 0, if the key was
+// removed in between. So that all attempts act alike, putContent records the version in the directory. Each attempt returns the
+// recorded version or, if that is 0, goes round the loop and puts the key again.
 func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value []byte, kind uint64) (uint64, error) {
 	// A label can hold only one recorded decision, so each round uses a longer one.
 	for label := "existing version"; ; label += "+" {
@@ -252,8 +253,7 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 			return 0, err
 		}
 
-		// Version 0 means that the key was removed after the conflict. Recording the version makes all attempts of an idempotent
-		// request agree on whether to put the key again.
+		// Pin returns the version that the first attempt has recorded. Without an idempotency key, it returns this one.
 		version, err = idempotency.Pin(ctx, st, label, func() (uint64, error) { return version, nil })
 		if err != nil || version != 0 {
 			return version, err
@@ -334,7 +334,9 @@ func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c mess
 	return c, err
 }
 
-// removeRowIdempotent is TableRemove for a request with an idempotency key.
+// removeRowIdempotent is TableRemove for a request with an idempotency key. RemoveIdempotent sends the removal even if the key
+// is absent, because an earlier attempt may have removed it. k is what it last read of the key. If that is a manifest, it says
+// which chunks to delete.
 func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key string, ifVersion uint64) error {
 	stored, err := parseKey(s, key)
 	if err != nil {

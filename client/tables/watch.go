@@ -51,7 +51,8 @@ func (o WatchOptions) keyRange(s *kv.Schema) (kv.Range, error) {
 	return onlyKey(s.StoredKey(kv.SpaceKeys, b))
 }
 
-// onlyKey returns the range that contains only one key. It passes err through, so that it can wrap a call that encodes the key.
+// onlyKey returns the range that contains only one key. It passes err through, so that it can wrap a call that encodes the key,
+// as in onlyKey(storedKey(s, key)).
 func onlyKey(stored []byte, err error) (kv.Range, error) {
 	r := fanout.KeyRange(string(stored))
 	return kv.Range{From: []byte(r.From), Before: []byte(r.Before)}, err
@@ -196,6 +197,8 @@ func (w *TableWatch) Next(ctx context.Context) (TableEvent, bool, error) {
 	}
 
 	e := TableEvent{Kind: kindOf(x), Silence: x.Silence, Position: x.Position}
+	// x.Change and x.Shared are set only for an event about a key. WatchReady and WatchState need no more fields, and so have
+	// no case.
 	switch c := x.Change; e.Kind {
 	case WatchReset:
 		e.Position = restartPosition
@@ -225,7 +228,11 @@ func (w *TableWatch) Next(ctx context.Context) (TableEvent, bool, error) {
 	return e, err == nil, err
 }
 
-// next returns the next event of the stored keys, once w.schema has the type of its value.
+// next returns the next event, with its key and value as they are stored. Next and Table.nextEvent decode it with w.schema.
+//
+// A value may have a type that was added to the table after w.schema was read. next then reloads the schema first. The event
+// has already been taken from w.keys and cannot be put back, so next retries a failed reload until ctx ends or the table is
+// dropped. If it gives up, it closes the watch, which would otherwise skip the event.
 func (w *TableWatch) next(ctx context.Context) (keywatch.Event, bool, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return keywatch.Event{}, false, err

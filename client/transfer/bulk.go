@@ -168,8 +168,12 @@ func (w *bulkWriter) countExisting(
 	return int64(len(rows) - len(checks)), checks, err
 }
 
-// send applies a batch in company c. It calls itself in two cases, each of which takes a change by someone else: a key that was
-// counted as absent exists, or keys have moved, so that the batch must be divided among their new companies.
+// send applies a batch in company c. It first counts the keys that exist, and then sends one CHANGE with the SetKey items and
+// the checks that keep the count right. It calls itself again in two cases, each of which takes a change by someone else, so it
+// does not loop on its own:
+//
+//   - A key that was counted as absent exists. The batch is counted and sent again.
+//   - Keys have moved. The batch is divided among their new companies.
 func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []message.Item) error {
 	existing, checks, err := w.countExisting(ctx, c, sets)
 	if err != nil {
@@ -183,6 +187,7 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []messa
 		w.redirected.Store(true)
 	}
 
+	// a is nil if no reply has arrived. A failed check is reported in a reply, so a is not nil if failed is set.
 	switch code := message.CodeOf(err); {
 	case err == nil:
 		w.written.Add(uint64(len(sets)))
