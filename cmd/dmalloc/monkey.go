@@ -150,8 +150,12 @@ func plannedFault(c drill.Command, role string, companies int) launcher.PlannedF
 		target = c.Nodes[0]
 	}
 
-	// Pick chooses among equivalent nodes, and any number will do, so it is the victim's. Rest and All both mean that the fault
-	// separates the target from all other nodes. At is the role of the node to hit.
+	// The launcher chooses the actual node when it injects the fault, guided by these fields:
+	//
+	//   - At says whether to hit a leader or a follower. The drill's other roles leave it empty, which means any node.
+	//   - Pick selects among equivalent nodes. Any number will do, so it is the victim's number.
+	//   - All makes a one-way partition cut the target's messages to all other nodes, and not to only one. The drill calls that
+	//     Rest.
 	p := launcher.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest}
 	switch target.Role {
 	case drill.Leader:
@@ -167,6 +171,7 @@ func plannedFault(c drill.Command, role string, companies int) launcher.PlannedF
 		p.Company = message.CompanyID(1 + target.Victim%companies)
 	}
 
+	// The other kinds of fault have no amount.
 	switch c.Kind() {
 	case drill.Drop:
 		p.Amount = fmt.Sprintf("%d%%", c.Lose)
@@ -176,8 +181,10 @@ func plannedFault(c drill.Command, role string, companies int) launcher.PlannedF
 	return p
 }
 
-// faultDuration returns the duration of the first step's fault. Either its command states the duration, or a later step ends the
-// fault for the same victim.
+// faultDuration returns the duration of the fault that steps[0] starts. Usually its command states the duration. Otherwise a
+// later step ends the fault for the same victim, as a revive ends a kill, and the duration is the time until that step.
+//
+// A partition always states its duration, so a command that reaches the loop names its victim in Nodes and not in Groups.
 func faultDuration(steps []drill.Step) (d time.Duration) {
 	c := steps[0].Command
 	if c.For > 0 {

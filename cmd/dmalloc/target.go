@@ -55,8 +55,11 @@ func (t *target) check(cmd *cobra.Command, fallback string) error {
 	return nil
 }
 
-// discover selects the user's only cluster on this machine, for a script that names none. The default address will not do, because
-// anybody's cluster may have it, and a script asks for no confirmation.
+// discover selects the user's only cluster on this machine. `dmalloc shell` calls it before check, when it runs a script. It
+// does nothing if the user has named a cluster.
+//
+// A script must not fall back on the default address, because anybody's cluster may have that address, and a script asks for no
+// confirmation.
 func (t *target) discover(cmd *cobra.Command) error {
 	// An empty value, as from --connect "$UNSET", was meant to name a particular cluster.
 	_, inEnvironment := os.LookupEnv(variableOf("connect"))
@@ -84,10 +87,13 @@ func (t *target) discover(cmd *cobra.Command) error {
 	case t.address != "":
 		tell("dmalloc: using your local cluster %s", choices[0])
 	}
+	// t.address is still empty if the only cluster's nodes are too old to publish their addresses. check then reports that there
+	// is no address.
 	return nil
 }
 
-// attach connects to the cluster. With --data, it uses the credentials that the launcher was given.
+// attach connects to the cluster. It returns the connection, the cluster's launcher or nil, and the options for further
+// connections. With --data, it takes the addresses and the credentials from what the data directory records.
 func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Conn, client.Launcher, client.Options, error) {
 	if t.data == "" {
 		c, control, opts, err := attach(ctx, t.address, t.certs, timeout)
