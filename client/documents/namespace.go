@@ -61,12 +61,13 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	// MakeTable below refuses the request, so the markers must be left alone.
 	before := st.Directory()
 	if !slots.HasMarkers(&p) && !st.InTx(ctx) {
-		if err := changeMarkers(ctx, st, name, ifMarked, st.ClearReadOnly); err != nil {
+		if err := changeMarkers(ctx, st, name, ifPagerHasMarkers, st.ClearReadOnly); err != nil {
 			return message.Table{}, err
 		}
 	}
 
-	// Step 2: define the namespace, as a table whose values are documents. old is nil if the namespace is new.
+	// Step 2: define the namespace, as a table whose values are documents. old is nil if the namespace is new. It does not come
+	// from before, because step 1 may have fetched a newer directory.
 	old := st.Directory().Table(name)
 	table := message.Table{
 		Name:  name,
@@ -78,16 +79,18 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	refused := err != nil && idempotency.IsFinal(err)
 	wasMarked := old != nil && slots.HasMarkers(old.Pager)
 	if refused && wasMarked && !st.InTx(ctx) { // the namespace keeps its old pager, so put the markers back
-		return t, cmp.Or(changeMarkers(ctx, st, name, ifMarked, st.SetReadOnly), err)
+		return t, cmp.Or(changeMarkers(ctx, st, name, ifPagerHasMarkers, st.SetReadOnly), err)
 	}
-	defined := err == nil
+	if err != nil {
+		return t, err
+	}
 
 	// Some pagers need the nodes to learn of the change at once. A leader assigns new revs when it learns that a namespace is
 	// live, and should do so before the first edit. The broker has to learn of a custom pager's options, and that it was
 	// replaced.
 	wasCustom := old != nil && old.Pager.IsCustom()
 	nodesMustKnow := p.Kind == message.PagerLive || slots.HasMarkers(&p) || wasCustom
-	if defined && nodesMustKnow {
+	if nodesMustKnow {
 		rpc.PublishDirectory(ctx, st)
 	}
 
@@ -97,15 +100,13 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	//   - The nodes have assumed that this client died after step 1, and have made the markers agree with the old pager.
 	//   - A restore or a recovery has rolled a company back. Each of those increases Directory.Generations.
 	mayBeMarked := wasMarked || st.Directory().Generations() != before.Generations()
-	if err == nil && slots.HasMarkers(&p) {
-		err = changeMarkers(ctx, st, name, ifMarked, st.SetReadOnly)
-	} else if err == nil && mayBeMarked {
-		err = changeMarkers(ctx, st, name, ifUnmarked, st.FinishSwitch) // makes the markers agree with the current pager
+	if slots.HasMarkers(&p) {
+		err = changeMarkers(ctx, st, name, ifPagerHasMarkers, st.SetReadOnly)
+	} else if mayBeMarked {
+		err = changeMarkers(ctx, st, name, ifPagerHasNone, st.FinishSwitch) // makes the markers agree with the current pager
 	}
-	if defined { // an error from step 3 must not say that nothing was changed
-		err = multistep.Interrupted(err, "the namespace was defined, but not all companies know that yet, so repeat the request")
-	}
-	return t, err
+	// An error from step 3 must not say that nothing was changed.
+	return t, multistep.Interrupted(err, "the namespace was defined, but not all companies know that yet, so repeat the request")
 }
 
 // preparePager checks the options and requirements of a pager. For sim, it also creates the peer namespace.
@@ -125,16 +126,16 @@ func preparePager(ctx context.Context, st *kv.Store, name string, p *message.Pag
 
 // The conditions of changeMarkers: whether the namespace's current pager must be one with markers, or one without.
 const (
-	ifMarked   = true
-	ifUnmarked = false
+	ifPagerHasMarkers = true
+	ifPagerHasNone    = false
 )
 
 // changeMarkers reads the current directory, and calls change if the namespace exists and its pager there meets the condition
-// marked (ifMarked or ifUnmarked). Otherwise it does nothing.
+// marked. Otherwise it does nothing.
 //
 // The condition concerns the pager that is listed, and not the state that change produces. In step 1 of makeNamespace, that is
-// still the old pager, so ifMarked with ClearReadOnly means "remove the markers if the old pager has any". In step 3 it is the
-// new pager, unless another client has changed it again. The condition then keeps this call from undoing that client's work.
+// still the old pager. In step 3 it is the new pager, unless another client has changed it again. The condition then keeps this
+// call from undoing that client's work.
 func changeMarkers(
 	ctx context.Context, st *kv.Store, name string, marked bool, change func(context.Context, *kv.Schema) error,
 ) error {

@@ -104,7 +104,12 @@ func (l *Losses) of(k Key, ops []Op) (out []Op) {
 	}
 
 	// For each cause of each window, add a possible Loss for the writes that were unflushed at the time. It lasts until the next
-	// call that proves a flush (see provesFlush). If the cause is the end of the process, repeat for the writes after that call.
+	// call that proves a flush (see provesFlush). If the cause is the end of the process, repeat for the writes after that call,
+	// because the time of the death is unknown:
+	//
+	//	window   |--------------------------------------|
+	//	calls        write 1     flush       write 2
+	//	Losses       |---------------|       |----------|
 	leases := l.leasesOf(k, ops)
 	for _, w := range l.Windows {
 		for _, r := range l.reasons(leases, w, ops) {
@@ -119,13 +124,15 @@ func (l *Losses) of(k Key, ops []Op) (out []Op) {
 				if lost {
 					addPossible(w, open[0], from, to)
 				}
-				if to == w.To || !r.death {
+				noLaterFlush := to == w.To
+				if noLaterFlush || !r.death {
 					break // an expired lease loses once, but a process may have died at any time in its window
 				}
 				at = to + 1
 			}
 
-			// If the process certainly ended, a loss must happen within the window (HISTORY11).
+			// The Losses above are optional. If the process certainly ended, its cache is certainly gone, so one more Loss must
+			// happen within the window (HISTORY11). It does no harm if everything had been flushed, since it then undoes nothing.
 			open := unflushed(ops, w, r.from)
 			if r.death && w.Sure && len(open) > 0 {
 				loss := newLoss(w, open[0], w.From, w.To)
@@ -145,9 +152,10 @@ func (o Op) mayBeAbsorbed() bool {
 // lossClient is the client number of Loss operations. No real client has so high a number.
 const lossClient = 1 << 30
 
-// unflushed returns the writes that the window's node may have absorbed and not flushed at a given time: those since the last call
-// that proves a flush.
+// unflushed returns the writes that may be only in the cache of the window's node, at the time at or later in the window. Those are
+// its absorbed writes from the last proven flush before at to the end of the window.
 func unflushed(ops []Op, w Window, at int64) (open []Op) {
+	// A flush is certain only once its call has returned, but it covers only the writes that ended before the call began.
 	lastFlush := int64(-1)
 	for _, o := range ops {
 		if o.Return < at && o.provesFlush(w.Node) {
@@ -167,20 +175,24 @@ func unflushed(ops []Op, w Window, at int64) (open []Op) {
 // lossEnd returns the latest time for a loss that began at from: the return of the next call that proves a flush, or else the
 // end of the window. open holds the unflushed writes. lost is false if that call shows that nothing was lost, because it read
 // the last absorbed value, or was a successful sync before the window.
-func lossEnd(ops, open []Op, w Window, from int64) (at int64, lost bool) {
-	at = w.To
-	lost = true
-	for _, o := range ops {
+func lossEnd(ops, open []Op, w Window, from int64) (end int64, lost bool) {
+	// Find the proof that returns first. A call that overlaps the first write proves nothing about it.
+	var proof *Op
+	end = w.To
+	for i, o := range ops {
 		afterStart := o.Call > from && o.Call > open[0].Return
-		if !afterStart || o.Return >= at || !o.provesFlush(w.Node) {
-			continue
+		if afterStart && o.Return < end && o.provesFlush(w.Node) {
+			proof = &ops[i]
+			end = o.Return
 		}
-
-		at = o.Return
-		syncedBeforeWindow := o.Do == Sync && o.Return < w.From
-		lost = !o.sees(open) && !syncedBeforeWindow
 	}
-	return at, lost
+	if proof == nil {
+		return end, true
+	}
+
+	// A sync within the window may have come after the loss, and found nothing left to flush.
+	syncedBeforeWindow := proof.Do == Sync && proof.Return < w.From
+	return end, !proof.sees(open) && !syncedBeforeWindow
 }
 
 // sees reports whether o is a read that returned the last of the given writes.

@@ -23,12 +23,13 @@ const maxSnapshotWrites = 200
 func CrashSnapshotClientAfterEachWrite(t *testing.T) {
 	for _, damaged := range []bool{false, true} {
 		t.Run(fmt.Sprint("damaged ", damaged), func(t *testing.T) {
-			survived := false
-			for writes := int64(1); !survived && writes <= maxSnapshotWrites; writes++ {
-				t.Run(fmt.Sprint(writes), func(t *testing.T) { // it waits for its parallel subtest
+			finished := false
+			for writes := int64(1); !finished && writes <= maxSnapshotWrites; writes++ {
+				// Subtest runs in parallel and returns at once. The Run around it waits, so that the loop sees finished.
+				t.Run(fmt.Sprint(writes), func(t *testing.T) {
 					testcluster.Subtest(t, "writes", func(t *testing.T) {
-						survived = !crashSnapshotClient(t, writes, damaged)
-						if !survived && writes == maxSnapshotWrites {
+						finished = !crashSnapshotClient(t, writes, damaged)
+						if !finished && writes == maxSnapshotWrites {
 							t.Errorf("the client has crashed after %d writes, want it to finish before that", writes)
 						}
 					})
@@ -40,7 +41,8 @@ func CrashSnapshotClientAfterEachWrite(t *testing.T) {
 
 // crashSnapshotClient runs one case, and reports whether the crash came before the end of the snapshot.
 func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool) {
-	// Prepare a cluster that has been restored once, and in which a writer keeps changing a block and a register.
+	// Give the snapshot as many steps as possible to crash in: the cluster has signed registers and an earlier restore, and a
+	// writer keeps changing a block and a register, so that no two snapshots are the same.
 	r := newBareRun(t, 5, testcluster.Companies(6), signed, smallSnapshotFiles)
 	defer r.expectNoFindings()
 	at := r.allocatePage()
@@ -66,12 +68,13 @@ func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool
 		return err
 	})
 	r.writeRandomPage(at) // from now on, only the snapshots have the old page
-	r.compareReplicas()   // a replica that still had the old page could repair the snapshots
+	r.compareReplicas()   // waits for all replicas, because one that still had the old page could repair the snapshots
 	r.awaitCopies()
 	if damaged {
 		r.rotEverywhere(page)
+		// A restore finds the damage and is refused. That makes the nodes check their other snapshots.
 		r.expectRefusal(snapshot{id: retry})
-		time.Sleep(time.Second) // the nodes check their other snapshots
+		time.Sleep(time.Second)
 	}
 
 	// The listing must be right both before and after the second snapshot is removed.

@@ -201,9 +201,9 @@ func (p Policy) share(from Load, others []Load, part Part) (Move, bool) {
 		wanted := surplus(part.Table, from.Company, to.Company, companies) // in slots
 		space := level(from, to)                                           // the most bytes that may move
 		// After an overload, the aim is to divide the requests, not the bytes. The target may then end up fuller than the source,
-		// up to ampleSpaceShare of its capacity (BALANCE1).
+		// up to ampleFill of its capacity (BALANCE1).
 		if p.Overloaded && to.HasAmpleSpace() {
-			space = max(space, uint64(ampleSpaceShare*float64(to.Capacity))-to.Stored)
+			space = max(space, uint64(ampleFill*float64(to.Capacity))-to.Stored)
 		}
 		if wanted <= 0 || space == 0 {
 			continue

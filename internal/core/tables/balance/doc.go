@@ -2,7 +2,7 @@
 //
 // A company's fill is the fraction of its capacity that it uses, and two companies are level if their fills are equal. A packed
 // cluster keeps its data in as few companies as possible, so a new table starts in one company. The companies that take new data
-// are "in use", and their number grows when a leader is overloaded.
+// are "in use", and their number grows when a leader is overloaded. A table's part is what one company stores of it.
 //
 // [Policy.Next] plans one move out of one company, by the first of four rules that applies:
 //

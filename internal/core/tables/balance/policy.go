@@ -7,13 +7,20 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the policy for packed tables, and two of the four rules that Policy.Next tries: unblock and divert. Both concern a
+// company that has refused a change for lack of space. The rules use three measures of a company's space:
+//
+//	Free         its capacity less what it stores, which limits how much a move may bring
+//	LargestFree  its largest hole, which decides whether one change fits
+//	Full         whether it stores three quarters of its capacity or more
+
 const (
 	// A packed table is one that is kept in few companies. It spreads over all companies once it takes a quarter of one
 	// (1/packedDivisor). Spreading later would move more keys, and leave more gaps that allocations cannot use.
 	packedDivisor = 4
-	// ampleSpaceShare is one half. A company that is at most this full can take a packed table of any size, which is up to a
-	// quarter of it, and still not exceed three quarters (fullShare), where it would need relief.
-	ampleSpaceShare = fullShare - 1.0/packedDivisor
+	// ampleFill is one half. A company that is at most half full can take the largest packed table, a quarter, and is then at
+	// most three quarters full (fullShare), where it would need relief.
+	ampleFill = fullShare - 1.0/packedDivisor
 	// placementMargin exceeds the space that a move itself needs in its target, for the record of which company has which slots.
 	placementMargin = 64 << 10
 )
@@ -65,7 +72,7 @@ func (p Policy) maxSlots(from Load, part Part) int {
 }
 
 // HasAmpleSpace reports whether a company has enough space to start a packed table.
-func (l Load) HasAmpleSpace() bool { return l.Free() > 0 && l.fill() <= ampleSpaceShare }
+func (l Load) HasAmpleSpace() bool { return l.Free() > 0 && l.fill() <= ampleFill }
 
 // Start returns the company for a new packed table whose first company lacks ample space ([Load.HasAmpleSpace]). That is the first
 // of the others that has ample space, or else the emptiest one, if it is at least minGap emptier than the first company. It returns
@@ -90,7 +97,8 @@ func Start(first Load, others []Load) (message.CompanyID, bool) {
 func (p Policy) unblock(from Load, others []Load, part Part) (Move, bool) {
 	for _, to := range others {
 		roomier := to.LargestFree > from.LargestFree+placementMargin
-		// When a node's disk is full, all companies refuse changes although they look empty, and no move would help.
+		// A move helps if the source is really short of space, or if the target has a larger hole. Otherwise the cause is a full
+		// disk, which makes all companies refuse changes although they look empty.
 		mayHelp := roomier || from.Full()
 		if to.Free() == 0 || !mayHelp {
 			continue
@@ -127,7 +135,7 @@ func (p Policy) divert(from Load, others []Load, part Part) (Move, bool) {
 	if part.Waiting == nil {
 		return Move{}, false
 	}
-	// Count the waiting changes as if the source had stored them.
+	// level, below, compares the target with the source as it would be with the waiting changes.
 	for _, n := range part.Waiting {
 		from.Stored += n
 	}

@@ -24,7 +24,7 @@ const (
 
 // recordConflict records loss, which is what was lost when local and remote edits of the document name conflicted. It appends an
 // entry to the document of the same ID in the ConflictSuffix namespace, where users can find it. The entry's ID is a hash of the
-// loss, so that is never recorded twice.
+// loss, so that it is never recorded twice.
 func recordConflict(ctx context.Context, heap *client.Heap, name string, loss *copy.Loss) error {
 	text, err := json.Marshal(loss)
 	if err != nil {
