@@ -60,6 +60,10 @@ func TestNodesFinishAnAbandonedDrop(t *testing.T) {
 				errs := map[string]error{}
 				_, errs["count"] = h.TableCount(ctx, "t", "")
 				_, errs["list"] = tableStore(h.Heap, "t").list(ctx)
+				errs["typed keys"] = nil
+				for _, err := range client.TableOf[string, int](h.Heap, "t").Keys(ctx, "z") { // no key follows z
+					errs["typed keys"] = err
+				}
 				_, errs["documents"] = namespaceStore(h.Heap, "n").list(ctx)
 				_, errs["export"] = h.ExportTable(ctx, "t", io.Discard, client.ExportOptions{})
 				for reader, err := range errs {
@@ -232,6 +236,24 @@ func TestSnapshotKeepsATableThatIsDroppedMeanwhile(t *testing.T) {
 		snapshot := ok(h.Past(ctx, ok(h.Snap(ctx, ""))(t).ID))(t)
 		if n, err := admin.TableCount(client.WithPast(ctx, snapshot), "t", ""); n != 8 || !dropped.Load() {
 			t.Errorf("the snapshot has %d keys of the table (%v), want 8; dropped meanwhile: %t", n, err, dropped.Load())
+		}
+	})
+}
+
+func TestTypedKeysOfADroppedTableInOneCompany(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 1)
+		stale := c.Dial(0)
+		makeTable(ctx, t, stale, "t")
+		check(t, tableStore(stale.Heap, "t").put(ctx, "k")) // the client now has the table's schema
+		check(t, c.Dial(0).DropTable(ctx, "t"))
+
+		var err error
+		for _, err = range client.TableOf[string, int](stale.Heap, "t").Keys(ctx, "") {
+			break
+		}
+		if message.CodeOf(err) != message.Missing {
+			t.Errorf("Keys of a table that another client has dropped: %v, want missing", err)
 		}
 	})
 }
