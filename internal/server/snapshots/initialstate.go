@@ -59,7 +59,10 @@ func (s *Service) RetainInitialState(c *message.Company, replica uint64) (stored
 	d := st.Draft()
 	stored, err = d.Have(name)
 	if stored && err == nil {
-		return true, d.Commit(initialStateLabel(c.ID, replica), []byte(c.Tree), name)
+		if err := d.Commit(initialStateLabel(c.ID, replica), []byte(c.Tree), name); err != nil {
+			return true, errors.Join(err, d.Abort())
+		}
+		return true, nil
 	}
 	s.triggerReconcile() // reconcileInitialStates fetches the image
 	return false, errors.Join(err, d.Abort())
