@@ -9,13 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/dotgen"
-	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/internal/sys/graphviz"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
-	"dmalloc/repl/internal/userfile"
 )
 
 // maxFollowed limits the files that `graph --follow` updates in one shell.
@@ -76,7 +73,7 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
-		if err := writeGraph(name, dot); err != nil {
+		if err := writeGraph(name, dot, time.Time{}); err != nil {
 			return repl.Result{}, err
 		}
 		return repl.Result{
@@ -101,14 +98,6 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Note:   renderHint(name),
 		Fields: append(fields, repl.Field{"follow", true}),
 	}, nil
-}
-
-// writeGraph replaces a file with a graph. If the graph is marked as confidential, only the file's owner may read it.
-func writeGraph(file, dot string) error {
-	if dotgen.IsConfidential(dot) {
-		return userfile.ReplacePrivate(file, atomicfile.Bytes([]byte(dot)))
-	}
-	return userfile.Write(file, []byte(dot))
 }
 
 // graphArguments returns the file, or "" for xdot, and the kind of graph.
@@ -156,7 +145,7 @@ func WithLayoutCheck(draw repl.Grapher, warn func(string)) repl.Grapher {
 
 // KeepCurrent writes a graph to a file, and replaces the file atomically after every change until stop is called. stop waits for
 // the updates to end, and then writes the final state. If an update fails, KeepCurrent calls lost and makes no more updates. ctx
-// applies only to the first graph.
+// applies only to the first graph. liveFile explains how xdot learns of the changes.
 func KeepCurrent(
 	ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher, file, view string, lost func(error),
 ) (stop func(), err error) {
@@ -164,19 +153,12 @@ func KeepCurrent(
 		return nil, message.Errorf(message.Unsupported,
 			"this shell cannot keep a graph up to date; use the shell that `dmalloc up` opens")
 	}
-	last, err := draw(ctx, view)
+	first, err := draw(ctx, view)
 	if err != nil {
 		return nil, err
 	}
-
-	write := func(dot string) error {
-		if dot == last {
-			return nil
-		}
-		last = dot
-		return writeGraph(file, dot)
-	}
-	if err := writeGraph(file, last); err != nil {
+	live := &liveFile{name: file}
+	if err := live.write(first); err != nil {
 		return nil, err
 	}
 
@@ -184,7 +166,7 @@ func KeepCurrent(
 	done := make(chan struct{})
 	go func() { // the only writer until done is closed
 		defer close(done)
-		err := repl.CatchPanic(func() error { return watch(ctx, view, write) })
+		err := repl.CatchPanic(func() error { return watch(ctx, view, live.write) })
 		if err != nil && ctx.Err() == nil {
 			cancel()
 			lost(fmt.Errorf("stopped updating %s: %w", file, err))
@@ -192,6 +174,7 @@ func KeepCurrent(
 	}()
 
 	return func() {
+		defer live.flush()
 		failed := ctx.Err() != nil // the goroutine cancels ctx when an update fails
 		cancel()
 		<-done
@@ -202,7 +185,7 @@ func KeepCurrent(
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
 		if dot, err := draw(ctx, view); err == nil { // if the cluster does not reply, the file stays as it is
-			if err := write(dot); err != nil {
+			if err := live.write(dot); err != nil {
 				lost(err)
 			}
 		}

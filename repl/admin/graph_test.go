@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -77,6 +79,109 @@ func TestKeepCurrent(t *testing.T) {
 	if content(t, file) != "cluster ++" {
 		t.Errorf("at the end the file has %q", content(t, file))
 	}
+}
+
+// window follows a file as DotWidget.update does in xdot's ui/window.py.
+type window struct {
+	delays  bool // as in xdot 1.4 and later
+	seen    time.Time
+	changed bool
+	shown   string
+}
+
+func (w *window) poll(t *testing.T, file string) {
+	info, err := os.Stat(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	isNew := !info.ModTime().Equal(w.seen)
+	reloads := isNew
+	if w.delays {
+		reloads = w.changed && !isNew
+	}
+	w.seen = info.ModTime()
+	w.changed = isNew
+	if reloads {
+		w.shown = content(t, file)
+	}
+}
+
+// Every version of xdot shows every change within four seconds, however often the graph changes, and whenever xdot polls. The
+// file itself is never behind, and is left alone when the changes end.
+func TestXdotFollowsABusyGraph(t *testing.T) {
+	const tick = 100 * time.Millisecond
+	const second, limit, busy, end = 10, 35, 100, 200 // in ticks; the limit leaves half a second for drawing
+	for _, period := range []int{1, 7, 10, 15, 23, 45} {
+		synctest.Test(t, func(t *testing.T) {
+			d, file := newDrawn(), filepath.Join(t.TempDir(), "c.dot")
+			stop, err := admin.KeepCurrent(t.Context(), d.draw, d.watch, file, "cluster", func(err error) { t.Error(err) })
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer stop()
+
+			var windows [second][2]window // an old and a new xdot for each tick of a second
+			for phase := range windows {
+				windows[phase][1].delays = true
+			}
+			var history []string // the graph at each tick; a later graph is longer
+			for now := range end {
+				if now < busy && now%period == 0 {
+					if err := d.change(); err != nil {
+						t.Fatal(err)
+					}
+				}
+				history = append(history, d.picture("cluster"))
+				if got := content(t, file); got != history[now] {
+					t.Fatalf("the file has %q, want %q", got, history[now])
+				}
+
+				for i := range windows[now%second] {
+					w := &windows[now%second][i]
+					w.poll(t, file)
+					due := now + second - limit // the next poll would be too late for this tick's graph
+					if due >= 0 && len(w.shown) < len(history[due]) {
+						t.Fatalf("a change every %d ticks: at tick %d, xdot is %+v, want it to show %q", period, now, *w, history[due])
+					}
+					if now >= end-5*second && w.changed {
+						t.Fatalf("a change every %d ticks: the modification time still changes at tick %d", period, now)
+					}
+				}
+				time.Sleep(tick)
+				synctest.Wait()
+			}
+		})
+	}
+}
+
+// xdot reads a file, lays it out, and only then notes its modification time. It must not miss a change in between.
+func TestXdotStartsDuringAChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, file := newDrawn(), filepath.Join(t.TempDir(), "c.dot")
+		stop, err := admin.KeepCurrent(t.Context(), d.draw, d.watch, file, "cluster", func(err error) { t.Error(err) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stop()
+		time.Sleep(time.Minute)
+
+		read := content(t, file)
+		if err := d.change(); err != nil {
+			t.Fatal(err)
+		}
+		w := window{delays: true}
+		w.poll(t, file)
+		w.shown = read
+		w.changed = false
+		for range 5 {
+			time.Sleep(time.Second)
+			synctest.Wait()
+			w.poll(t, file)
+		}
+		if w.shown != "cluster +" {
+			t.Errorf("xdot shows %q, want the changed graph", w.shown)
+		}
+	})
 }
 
 // Where the file cannot be written any more, the user is told once.

@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// privateMode is the mode of a file that other Unix users must not read.
-const privateMode = 0o600
+// PrivateMode is the mode of a file that other Unix users must not read.
+const PrivateMode = 0o600
 
 // Error returns the error for a failed operation on a file. doing is a verb, such as "read". The path in err is dropped, because
 // it may be that of a temporary file.
@@ -84,7 +84,7 @@ func checkRegular(doing, name string, info os.FileInfo) error {
 }
 
 // ReplaceWithMode replaces a file atomically (REPL5), by writing a temporary file in the same directory and renaming it. It follows
-// symbolic links. mode applies to a new file. An existing file keeps its permissions, unless mode is privateMode.
+// symbolic links. An existing file keeps its permissions, unless mode is PrivateMode.
 func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) error {
 	keepMode := false
 	if info, err := os.Stat(name); err == nil {
@@ -94,7 +94,7 @@ func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) 
 		if real, err := filepath.EvalSymlinks(name); err == nil {
 			name = real
 		}
-		keepMode = mode != privateMode
+		keepMode = mode != PrivateMode
 		if keepMode {
 			mode = info.Mode().Perm()
 		}
@@ -140,7 +140,7 @@ func Replace(name string, write func(io.Writer) error) error {
 // ReplacePrivate is Replace for backups and diagnostic archives. Only the owner can read the file, whatever the mode of the file
 // that it replaces, and it is synced before the rename.
 func ReplacePrivate(name string, write func(io.Writer) error) error {
-	return ReplaceWithMode(name, privateMode, func(f *os.File) error {
+	return ReplaceWithMode(name, PrivateMode, func(f *os.File) error {
 		if err := write(f); err != nil {
 			return err
 		}
