@@ -3,6 +3,7 @@ package dotgen
 import (
 	"flag"
 	"fmt"
+	"html"
 	"slices"
 	"strings"
 	"testing"
@@ -340,7 +341,7 @@ func TestShort(t *testing.T) {
 func TestQuote(t *testing.T) {
 	for _, c := range []struct{ in, want string }{
 		{nasty, `"a\"b\\c{d}|<e>\\n\\x1b[31m&amp;lt;\\N\\xff\\u202e]]><B>"`},
-		{"", `""`}, {"Grüße 日本", `"Grüße 日本"`}, {"\x00\t\u00a0\u2028", `"\\x00\\t\\u00a0\\u2028"`}, {`\`, `"\\"`}, {`\"`, `"\\\""`}, {"\ufffd", "\"\ufffd\""},
+		{"", `""`}, {"Grüße 日本", `"Grüße 日本"`}, {"\x00\t\u00a0\u2028", `"\\x00\\t\\u00a0\\u2028"`}, {`\`, `"\\"`}, {`\"`, `"\\` + zeroWidthSpace + `\""`}, {"\ufffd", "\"\ufffd\""},
 		{strings.Repeat("x", 300), `"` + strings.Repeat("x", 200) + `…"`},
 	} {
 		if got := string(quote(c.in)); got != c.want {
@@ -350,7 +351,7 @@ func TestQuote(t *testing.T) {
 	if got := quote("a", "", "b"); got != `"a\n\nb"` {
 		t.Errorf("lines: %s", got)
 	}
-	if got := plain(nasty); got != `a&quot;b\c{d}|&lt;e&gt;\n\x1b[31m&amp;lt;\N\xff\u202e]]&gt;&lt;B&gt;` {
+	if got := plain(nasty); got != `a&quot;b\\c{d}|&lt;e&gt;\\n\\x1b[31m&amp;lt;\\N\\xff\\u202e&#93;&#93;&gt;&lt;B&gt;` {
 		t.Errorf("plain: %s", got)
 	}
 }
@@ -366,7 +367,7 @@ func FuzzQuote(f *testing.F) {
 			t.Fatalf("quote(%q) = %s, which is not one word", s, q)
 		}
 		// Undo what graphviz undoes: \" in the quoted string, then \\ and &amp; in the label.
-		shown := strings.NewReplacer(`\"`, `"`, `\\`, `\`, "&amp;", "&").Replace(q[1 : len(q)-1])
+		shown := strings.NewReplacer(`\"`, `"`, `\\`, `\`, "&amp;", "&", zeroWidthSpace, "").Replace(q[1 : len(q)-1])
 		ordinary := !slices.ContainsFunc([]rune(s), func(r rune) bool { return r < ' ' || r > '~' }) && len(s) <= maxLine
 		if ordinary && shown != s {
 			t.Errorf("quote(%q) shows %q", s, shown)
@@ -381,7 +382,8 @@ func FuzzQuote(f *testing.F) {
 		if err := wellFormed(`<TD TITLE="` + attribute + `">` + inside + `</TD>`); err != nil || strings.ContainsAny(inside+attribute, `<>"`) {
 			t.Fatalf("plain(%q) = %s: %v", s, inside, err)
 		}
-		if back := strings.NewReplacer("&lt;", "<", "&gt;", ">", "&quot;", `"`, "&amp;", "&").Replace(inside); ordinary && back != s {
+		back := strings.NewReplacer(`\\`, `\`, zeroWidthSpace, "").Replace(html.UnescapeString(inside))
+		if ordinary && back != s {
 			t.Errorf("plain(%q) shows %q", s, back)
 		}
 	})

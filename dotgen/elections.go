@@ -207,7 +207,7 @@ func (d *drawing) put(id, colour, label, hint string, left, right float64, y, he
 	n.Attr("fixedsize", dot.Literal("shape")) // avoids a warning if the text is wider than expected
 	n.Attr("fontsize", dot.Literal("10"))
 	if hint != "" {
-		n.Attr("tooltip", quote(hint))
+		n.Attr("tooltip", tooltip(hint))
 	}
 	return n
 }
@@ -355,8 +355,8 @@ func (d *drawing) events(all []picture.Event, height int) {
 
 		// The line is a box one point wide. It reaches from its label's row (13 points each) to 12 points below the last lane.
 		top := 14 + f.level*13
-		tooltip := d.scale.since(e.AtMS) + ": " + e.Text
-		line := d.put(id, red, "", tooltip, f.at-0.5, f.at+0.5, (top-height-12)/2, top+height+12)
+		about := d.scale.since(e.AtMS) + ": " + e.Text
+		line := d.put(id, red, "", about, f.at-0.5, f.at+0.5, (top-height-12)/2, top+height+12)
 		line.Attr("color", quote(inkRed))
 		line.Attr("fillcolor", quote(inkRed))
 	}

@@ -36,7 +36,7 @@ func drawNetwork(s picture.State, caption string) string {
 	n := network{state: s, states: states(s), at: placeNodes(s, links)}
 	for _, x := range s.Nodes {
 		fmt.Fprintf(&b, "\tn%d [id=\"network_node_%[1]d\", label=<%s>, tooltip=%s, %s, pos=\"%s\"];\n",
-			x.ID, nodeLabel(x), quote(describeNode(x)...), nodeStyle(x), n.at[x.ID])
+			x.ID, nodeLabel(x), tooltip(describeNode(x)...), nodeStyle(x), n.at[x.ID])
 	}
 
 	// A link's style depends on how many others have the same kind of fault.
@@ -111,7 +111,7 @@ func (n *network) writeLink(b *strings.Builder, l picture.Link) {
 	fmt.Fprintf(b, `, pos="%s%s %s %s %s"`, arrow, from, from.toward(control, 2.0/3), to.toward(control, 2.0/3), to)
 
 	if faulty {
-		fmt.Fprintf(b, `, id="link_%s_%s", tooltip=%s`, min(l.A, l.B), max(l.A, l.B), quote(text))
+		fmt.Fprintf(b, `, id="link_%s_%s", tooltip=%s`, min(l.A, l.B), max(l.A, l.B), tooltip(text))
 	}
 	if faulty && labeled {
 		along := 0.45 // of the curve; not the middle, where links cross

@@ -9,51 +9,75 @@ import (
 	"github.com/emicklei/dot"
 )
 
-// maxLine is how many characters of a line are shown; the rest is cut.
-const maxLine = 200
+// This file escapes text for the places where a graph has it (DOTGEN2). Graphviz interprets \N, \G and the like, and entities
+// such as &lt;, in all of them. xdot then parses the output of `dot -Txdot`, so the text must survive that format too.
 
-// quote returns a DOT string that displays the lines literally. DOT's only escape is \", but labels also interpret \N, \l and
-// the like, and entities such as &lt;, so those must be escaped too.
+const (
+	// maxLine is how many characters of a line are shown; the rest is cut.
+	maxLine = 200
+
+	// zeroWidthSpace separates a backslash from a quote that follows it. Before version 2.46, `dot -Txdot` escapes only the
+	// quote. The two backslashes then cancel out, the quote ends the string, and xdot rejects the whole graph.
+	zeroWidthSpace = "\u200b"
+
+	// setMinus looks like a backslash, and replaces it in tooltips. No escape works there, because a tooltip is unescaped twice
+	// for SVG, once by recent versions of xdot, and not at all by older ones.
+	setMinus = "\u2216"
+)
+
+var (
+	labelEscaper   = strings.NewReplacer(`\"`, `\\`+zeroWidthSpace+`\"`, `\`, `\\`, `"`, `\"`, "&", "&amp;")
+	cellEscaper    = strings.NewReplacer(`\"`, `\\`+zeroWidthSpace+`"`, `\`, `\\`)
+	tooltipEscaper = strings.NewReplacer(`\`, setMinus)
+
+	// Graphviz reports a syntax error for a cell whose whole text is a literal "]".
+	xmlEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;", "]", "&#93;")
+)
+
+// quote returns a DOT string that displays the lines literally as a label.
 func quote(lines ...string) dot.Literal {
-	var b strings.Builder
-	b.Grow(32 * len(lines))
-	b.WriteByte('"')
+	escaped := make([]string, len(lines))
 	for i, line := range lines {
-		if i > 0 {
-			b.WriteString(`\n`)
-		}
-		shown := 0
-		for rest := line; rest != ""; shown++ {
-			if shown == maxLine {
-				b.WriteString("…")
-				break
-			}
-			r, n := utf8.DecodeRuneInString(rest)
-			b.WriteString(escaped(r, n, rest[:n]))
-			rest = rest[n:]
-		}
+		escaped[i] = labelEscaper.Replace(visible(line))
 	}
-	b.WriteByte('"')
-	return dot.Literal(b.String())
+	return dot.Literal(`"` + strings.Join(escaped, `\n`) + `"`)
 }
 
-// escaped returns the label syntax for a rune that was decoded from n bytes.
-func escaped(r rune, n int, bytes string) string {
-	switch {
-	case r == utf8.RuneError && n == 1: // invalid UTF-8, which Graphviz would reject
-		return `\\x` + strconv.FormatUint(uint64(bytes[0]), 16)
-	case r == '"':
-		return `\"`
-	case r == '\\':
-		return `\\`
-	case r == '&':
-		return "&amp;"
-	case r == ' ':
-		return bytes
-	case unicode.IsGraphic(r) && !unicode.Is(unicode.Zs, r): // other kinds of space are escaped, so that they can be seen
-		return bytes
+// plain escapes text for a table cell.
+func plain(s string) string { return xmlEscaper.Replace(cellEscaper.Replace(visible(s))) }
+
+// hint escapes text for the tooltip of a table cell.
+func hint(s string) string { return xmlEscaper.Replace(tooltipEscaper.Replace(visible(s))) }
+
+// tooltip returns a DOT string that displays the lines as the tooltip of a node or an edge. xdot parses that as markup.
+func tooltip(lines ...string) dot.Literal {
+	escaped := make([]string, len(lines))
+	for i, line := range lines {
+		escaped[i] = hint(line)
 	}
-	// Show any other character as its Go escape sequence: drop the single quotes, and double the backslash for DOT.
-	word := strconv.QuoteRune(r) // '\n', '\x1b', '\u202e'
-	return strings.ReplaceAll(word[1:len(word)-1], `\`, `\\`)
+	return dot.Literal(`"` + strings.Join(escaped, "&#10;") + `"`)
+}
+
+// visible returns the text that is displayed for a line. Invalid UTF-8, control characters and unusual spaces become Go's escape
+// sequences, such as \xff, \n and \u202e.
+func visible(line string) string {
+	var b strings.Builder
+	b.Grow(min(len(line), maxLine))
+	for shown := 0; line != ""; shown++ {
+		if shown == maxLine {
+			b.WriteString("…")
+			break
+		}
+
+		r, n := utf8.DecodeRuneInString(line)
+		character := line[:n]
+		line = line[n:]
+		invalid := r == utf8.RuneError && n == 1
+		if invalid || !unicode.IsPrint(r) {
+			quoted := strconv.Quote(character)
+			character = quoted[1 : len(quoted)-1]
+		}
+		b.WriteString(character)
+	}
+	return b.String()
 }

@@ -73,38 +73,6 @@ func tagged(tag, content string) string {
 	return "<" + tag + ">" + content + "</" + name + ">"
 }
 
-// plain escapes text for a table cell.
-func plain(s string) string { return escapeXML(s, `\`) }
-
-// hint escapes text for an attribute, where Graphviz also interprets \N and the like.
-func hint(s string) string { return escapeXML(s, `\\`) }
-
-// escapeXML escapes text for a table, which Graphviz parses as XML. backslash is what to write for each backslash that is to be
-// displayed. Text beyond maxLine characters is cut.
-func escapeXML(s, backslash string) string {
-	var b strings.Builder
-	b.Grow(min(len(s), maxLine))
-	for shown := 0; s != ""; shown++ {
-		if shown == maxLine {
-			b.WriteString("…")
-			break
-		}
-		r, n := utf8.DecodeRuneInString(s)
-		switch {
-		case r == '<':
-			b.WriteString("&lt;")
-		case r == '>':
-			b.WriteString("&gt;")
-		case r == '"':
-			b.WriteString("&quot;")
-		default: // what quote writes as \\ is one backslash
-			b.WriteString(strings.ReplaceAll(escaped(r, n, s[:n]), `\\`, backslash))
-		}
-		s = s[n:]
-	}
-	return b.String()
-}
-
 // tableGraph returns a graph that consists of one table and its title.
 func tableGraph(name, title string, t *table) *dot.Graph {
 	g := dot.NewGraph(dot.Directed)

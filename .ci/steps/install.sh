@@ -11,6 +11,7 @@ done <<-'END'
 	objdump binutils
 	ip iproute2
 	dot graphviz
+	xdot xdot
 	man man-db
 	openssl openssl
 	chromium chromium
