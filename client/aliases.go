@@ -49,6 +49,8 @@ type (
 	RaftStep     = stepping.Step
 	RaftMessage  = raftlog.Message
 	RaftProgress = raftlog.Progress
+	// RaftSelection chooses the messages of a RaftAction by their senders and receivers.
+	RaftSelection = stepping.Selection
 
 	// Past reads the heap as of a snapshot. PastChange is one difference between two snapshots.
 	Past       = past.Heap

@@ -294,6 +294,15 @@ func (c *Command) FullName() string {
 	return c.Verb.Name
 }
 
+// NextVerb returns the name of the next command on the same line, or "" if there is no valid one.
+func (c *Command) NextVerb() string {
+	next, err := parseNext(c.next)
+	if err != nil || next.Verb == nil || next.check() != nil {
+		return ""
+	}
+	return next.Verb.Name
+}
+
 // optionMismatch explains why the options fit none of the forms that match the other arguments.
 func (c *Command) optionMismatch(matches []form) error {
 	if name, foreign := c.foreignOption(c.candidates()); foreign {

@@ -23,7 +23,7 @@ const leaderWord = "leader"
 const defaultCompany message.CompanyID = 1
 
 // nodeTokens are the placeholders whose values are nodes.
-var nodeTokens = []string{"ID", "NODE", "A", "B"}
+var nodeTokens = []string{"ID", "NODE", "NODES", "A", "B"}
 
 // groupMember matches one node in a list or a partition.
 var groupMember = regexp.MustCompile(`[^,|>]+`)

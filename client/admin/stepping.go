@@ -57,15 +57,11 @@ func (ac AdminClient) StepRaft(
 		return []stepping.Step{step}, nil
 	}
 
-	// Without IDs, the oldest message is delivered.
-	if len(a.IDs) == 0 && a.Do == stepping.Deliver {
-		pending := s.pending()
-		if len(pending) == 0 {
-			return nil, message.Errorf(message.Missing, "no message is pending; write something, or run `raft timeout NODE`")
-		}
-		a.IDs = []uint64{pending[0].ID}
+	ids, err := chooseMessages(a, s.pending())
+	if err != nil {
+		return nil, err
 	}
-	for _, id := range a.IDs {
+	for _, id := range ids {
 		step, err := s.dispose(ctx, id, a.Do)
 		if err != nil {
 			return steps, err
@@ -73,6 +69,31 @@ func (ac AdminClient) StepRaft(
 		steps = append(steps, step)
 	}
 	return steps, nil
+}
+
+// chooseMessages returns the numbers of the messages that an action delivers or drops.
+func chooseMessages(a stepping.Action, pending []raftlog.Message) ([]uint64, error) {
+	takesOldest := len(a.IDs) == 0 && a.Do == stepping.Deliver
+	switch {
+	case a.Select == nil && !takesOldest:
+		return a.IDs, nil
+	case len(pending) == 0:
+		return nil, message.Errorf(message.Missing, "no message is pending; write something, or run `raft timeout NODE`")
+	case a.Select == nil:
+		return []uint64{pending[0].ID}, nil
+	}
+
+	if ids := a.Select.Of(pending); len(ids) > 0 {
+		return ids, nil
+	}
+	route := ""
+	if len(a.Select.From) > 0 {
+		route += " from " + rpc.Nodes(a.Select.From)
+	}
+	if len(a.Select.To) > 0 {
+		route += " to " + rpc.Nodes(a.Select.To)
+	}
+	return nil, message.Errorf(message.Missing, "no message%s is pending; run `raft` to list the messages", route)
 }
 
 // FindProposal waits briefly until a held leader's log has the request with the given trace ID. It returns the zero Entry otherwise.

@@ -235,6 +235,39 @@ func TestHoldInTheShell(t *testing.T) {
 	})
 }
 
+func TestStepsSelectMessagesByMeaning(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 5, testcluster.Companies(1), func(s *message.Settings) { s.Replicas = 5 })
+		lines := [][2]string{
+			{"lead all 0; m 100; raft hold", "no message is pending"},
+			{"raft step all", "error: no message is pending"},
+			{"w _ 5 hello", "1-4  n0 -> n1,n2,n3,n4  append entry"},
+			{"raft step from 1,2 to 3", "error: no message from nodes 1 and 2 to node 3 is pending"},
+			{"raft step from", "error: from requires nodes"},
+			{"raft step from 0 to", "error: to requires nodes"},
+			{"raft step to 1 2", `error: raft step does not take "2" here`},
+			{"raft drop to 1 to 2", `error: raft drop does not take "to" here`},
+			{"raft step to 1,x", `error: invalid node number "x"`},
+			{"raft drop all 1", `error: raft drop does not take "1" after all`},
+			{"raft drop to n4", "4  n0 -> n4  append entry"},
+			{"raft step to 1 from 0", "sends 5\npending:\n  2,3  n0 -> n2,n3"},
+			{"raft step from leader to 2", "sends 6\npending:\n  3  n0 -> n3"},
+			{"raft step all", "`w _ 5 hello`: wrote 5 bytes at 0x500000001000\npending:\n  7  n3 -> n0  acknowledge"},
+			{"raft drop from 3", "7  n3 -> n0  acknowledge"},
+			{"raft drop all", "dropped\nno message is pending"},
+		}
+		var script strings.Builder
+		for _, line := range lines {
+			script.WriteString(line[0] + "\n")
+		}
+		o := l.options()
+		o.Output, o.Timeout = "table", time.Minute
+		for i, said := range strings.Split("\n"+shellTranscript(t, o, script.String()), "\n> ")[1:] {
+			wantText(t, lines[i][0], strings.TrimPrefix(said, lines[i][0]), lines[i][1])
+		}
+	})
+}
+
 func TestReleaseContinuesAnElection(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		x := holdCompany(t)

@@ -33,7 +33,13 @@ func Feature() repl.Feature {
 				Forms: []string{
 					"[COMPANY]",
 					"hold [COMPANY]",
+					"step all",
+					"step from NODES [to NODES]",
+					"step to NODES",
 					"step [MESSAGE...]",
+					"drop all",
+					"drop from NODES [to NODES]",
+					"drop to NODES",
 					"drop MESSAGE...",
 					"timeout NODE",
 					"release",
@@ -45,8 +51,14 @@ func Feature() repl.Feature {
 				Each: []string{
 					"show the Raft logs of a company side by side",
 					"stop a company's timers and queue its messages",
+					"deliver all messages that are pending now",
+					"deliver those that these nodes have sent",
+					"deliver those for these nodes",
 					"deliver the oldest pending message, or these",
-					"discard pending messages",
+					"discard all pending messages",
+					"discard those that these nodes have sent",
+					"discard those for these nodes",
+					"discard these pending messages",
 					"end a node's election or heartbeat timer",
 					"deliver all messages and restart the timers",
 				},
@@ -57,15 +69,31 @@ func Feature() repl.Feature {
 					"A hold is an injected fault, so `heal` also ends it, and a persistent cluster allows it only with " +
 					"--drills. During a hold, `raft` adds the pending messages and, if there is a leader, each follower's next " +
 					"and match index. A write returns as soon as the leader has appended it, and the step that decides it " +
-					"prints its outcome. A killed node loses the messages that it has queued. `h lessons` lists guided " +
-					"examples.",
-				Examples: []string{"raft", "raft 1", "raft hold", "raft timeout 1", "raft step", "raft drop 2", "raft release"},
+					"prints its outcome. A killed node loses the messages that it has queued.\n" +
+					"all, from and to select among the messages that are pending when the command begins, so the replies " +
+					"stay pending. A terminal lists only the numbers of messages that are for dead nodes, or obsolete " +
+					"because their election or leadership is over. They can be delivered like any other. `h lessons` lists " +
+					"guided examples.",
+				Examples: []string{
+					"raft",
+					"raft 1",
+					"raft hold",
+					"raft timeout 1",
+					"raft step from 1 to 0,2",
+					"raft step all",
+					"raft step",
+					"raft drop 2",
+					"raft release",
+				},
 			},
 		},
 		Groups: map[string][]string{"monitoring": {"leaders", "raft"}},
 		Values: map[string]string{
 			"MESSAGE": "the number of a pending message, or a range such as 5-8. They are taken in order, so a later one may be " +
 				"the reply to an earlier one",
+			"NODES": "one or more nodes, separated by commas, such as 1,2",
+			"from":  "selects messages by their senders",
+			"to":    "selects messages by their receivers",
 		},
 		HeldChange: heldChange,
 		After:      reportDecided,

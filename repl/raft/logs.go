@@ -61,7 +61,7 @@ func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r.Footer = slices.Concat(describeEntries(v, indexes), describeSilent(v), legend(v, r.Rows))
 	if v.Held() {
 		s.SetHeld(&id)
-		r.Footer = append(r.Footer, pendingLines(v)...)
+		r.Footer = append(r.Footer, pendingLines(v, atTerminal(s))...)
 	}
 	othersExist := d != nil && len(d.Companies) > 2 // besides the directory and this company
 	if len(c.Args) == 0 && s.Options.Interactive && othersExist {

@@ -64,8 +64,9 @@ func ranges(ids []uint64) string {
 	return strings.Join(parts, ",")
 }
 
-// pendingLines lists the pending messages of a held company.
-func pendingLines(v raftlog.View) []string {
+// pendingLines lists the pending messages of a held company. With fold, those that no longer matter share one line, which has only
+// their numbers.
+func pendingLines(v raftlog.View, fold bool) []string {
 	switch {
 	case v.Pending == nil:
 		return []string{"the pending messages are unknown; listing them needs the admin role"}
@@ -74,10 +75,16 @@ func pendingLines(v raftlog.View) []string {
 	}
 
 	var runs []run
+	var obsolete, forDead run
 	for _, m := range v.Pending {
-		if n := len(runs); n > 0 && runs[n-1].accepts(m) {
+		switch n := len(runs); {
+		case fold && stepping.Obsolete(m, v):
+			obsolete = append(obsolete, m)
+		case fold && stepping.ReceiverIsDead(m, v):
+			forDead = append(forDead, m)
+		case n > 0 && runs[n-1].accepts(m):
 			runs[n-1] = append(runs[n-1], m)
-		} else {
+		default:
 			runs = append(runs, run{m})
 		}
 	}
@@ -85,6 +92,17 @@ func pendingLines(v raftlog.View) []string {
 	lines := []string{"pending:"}
 	for _, r := range runs {
 		lines = append(lines, fmt.Sprintf("  %s  %s  %s", r.ids(), r.route(), r[0].Text))
+	}
+
+	var folded []string
+	if len(obsolete) > 0 {
+		folded = append(folded, "obsolete: "+obsolete.ids())
+	}
+	if len(forDead) > 0 {
+		folded = append(folded, "for dead nodes: "+forDead.ids())
+	}
+	if len(folded) > 0 {
+		lines = append(lines, "  ("+strings.Join(folded, "; ")+")")
 	}
 	return lines
 }

@@ -194,6 +194,11 @@ func parseAction(c *repl.Call, do string) (a stepping.Action, err error) {
 		return a, err
 	}
 
+	if len(c.Args) > 1 && slices.Contains([]string{"all", "from", "to"}, c.Args[1].Text) {
+		a.Select, err = parseSelection(c)
+		return a, err
+	}
+
 	for _, w := range c.Args[1:] {
 		isComma := func(r rune) bool { return r == ',' }
 		for part := range strings.FieldsFuncSeq(w.Text, isComma) {
@@ -205,7 +210,7 @@ func parseAction(c *repl.Call, do string) (a stepping.Action, err error) {
 			}
 			if err != nil || first == 0 || last < first {
 				return a, message.Errorf(message.InvalidArgument,
-					"invalid message number %s: expected a number from `raft`, or a range such as 5-8", message.Quote(part))
+					"invalid message number %s: expected a number from `raft`, a range such as 5-8, all, from NODES or to NODES", message.Quote(part))
 			}
 			if last-first >= uint64(stepping.MaxIDs-len(a.IDs)) {
 				return a, message.Errorf(message.InvalidArgument, "too many messages: the limit is %d in one command", stepping.MaxIDs)
@@ -219,6 +224,42 @@ func parseAction(c *repl.Call, do string) (a stepping.Action, err error) {
 		return a, c.Usage("missing a message number")
 	}
 	return a, nil
+}
+
+// parseSelection reads `all`, or `from NODES` and `to NODES`.
+func parseSelection(c *repl.Call) (*stepping.Selection, error) {
+	var selection stepping.Selection
+	words := c.Args[1:]
+	if words[0].Text == "all" {
+		if len(words) > 1 {
+			return nil, c.Usage("%s does not take %s after all", c.FullName(), message.Quote(words[1].Text))
+		}
+		return &selection, nil
+	}
+
+	unused := map[string]*[]message.NodeID{"from": &selection.From, "to": &selection.To}
+	for pair := range slices.Chunk(words, 2) {
+		keyword := pair[0].Text
+		nodes := unused[keyword]
+		if nodes == nil {
+			return nil, message.Errorf(message.InvalidArgument,
+				"%s does not take %s here: give from and to once each, with commas between the nodes, as in `%[1]s from 0 to 1,2`",
+				c.FullName(), message.Quote(keyword))
+		}
+		if len(pair) == 1 {
+			return nil, message.Errorf(message.InvalidArgument, "%s requires nodes, as in `%s %[1]s 1,2`", keyword, c.FullName())
+		}
+		delete(unused, keyword)
+
+		for word := range strings.SplitSeq(pair[1].Text, ",") {
+			n, err := repl.ParseNode(word)
+			if err != nil {
+				return nil, err
+			}
+			*nodes = append(*nodes, n)
+		}
+	}
+	return &selection, nil
 }
 
 // release is `raft release`. It ends the hold, and waits for the outcomes of the pending writes.
@@ -242,6 +283,9 @@ func release(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return withPending(s, c, id, repl.Result{Text: id.Name() + " runs again\n"})
 }
 
+// atTerminal reports whether a person reads the results, and not a program.
+func atTerminal(s *repl.Shell) bool { return s.Console.Width() > 0 }
+
 // withPending adds to a result the outcomes of the writes that are now decided, and the pending messages.
 func withPending(s *repl.Shell, c *repl.Call, id message.CompanyID, r repl.Result) (repl.Result, error) {
 	v, err := view(s, c, id)
@@ -253,8 +297,10 @@ func withPending(s *repl.Shell, c *repl.Call, id message.CompanyID, r repl.Resul
 	for _, o := range decided {
 		r.Text += o.text(s.Console.Width())
 	}
-	if v.Held() {
-		r.Text += strings.Join(pendingLines(v), "\n") + "\n"
+	// At a terminal, a line such as `raft step to 1; raft step from 1` lists the messages only once, at its end.
+	listedLater := atTerminal(s) && c.NextVerb() == "raft"
+	if v.Held() && !listedLater {
+		r.Text += strings.Join(pendingLines(v, atTerminal(s)), "\n") + "\n"
 	}
 
 	r.Fields = append(r.Fields,

@@ -16,6 +16,10 @@ type Action struct {
 	Do   string         // Deliver, Drop or Timeout
 	IDs  []uint64       // the messages, in order; a later one may be the reply to an earlier one; Deliver without IDs takes the oldest
 	Node message.NodeID // for Timeout
+
+	// Select, if not nil, replaces IDs. It takes the messages that are pending when the action begins, oldest first, and not
+	// those that they cause.
+	Select *Selection
 }
 
 // The values of Action.Do.

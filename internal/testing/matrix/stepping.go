@@ -82,6 +82,8 @@ func (r *run) takeStep(id message.CompanyID) int {
 		a = stepping.Action{Do: stepping.Drop, IDs: []uint64{oneOf(r.dice, v.Pending...).ID}}
 	case kind < 8: // deliver a random message instead
 		a.IDs = []uint64{oneOf(r.dice, v.Pending...).ID}
+	case kind < 10: // deliver everything that waits for one node
+		a.Select = &stepping.Selection{To: []message.NodeID{oneOf(r.dice, v.Pending...).To}}
 	}
 
 	steps, err := r.admin.StepRaft(ctx, id, a)
