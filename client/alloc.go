@@ -55,6 +55,14 @@ func (h *Heap) MallocWith(ctx context.Context, size uint64, o MallocOptions) (me
 	return x, err
 }
 
+// MallocIn is MallocNamed in a given company. It does not try another one, even if that company is full or unavailable.
+func (f ForNodes) MallocIn(ctx context.Context, c message.CompanyID, size uint64, name string) (message.Allocation, error) {
+	if err := cmp.Or(scope.Refuse(ctx), message.CheckName(name)); err != nil {
+		return message.Allocation{}, err
+	}
+	return f.h.mallocAt(ctx, c, size, MallocOptions{Name: name})
+}
+
 // allocate is allocateWith for an allocation without a name.
 func (h *Heap) allocate(ctx context.Context, size uint64, acks message.Acks) (message.Allocation, error) {
 	return h.allocateWith(ctx, size, MallocOptions{Acks: acks})

@@ -94,7 +94,7 @@
 //
 // One goroutine draws the progress of a running command (progress.go), and a command may start more for its own duration.
 // An interactive shell has three more: for interrupts (interrupt.go), for the terminal's other signals (terminal.go), and
-// for reporting companies without a leader (leader_watch.go). `doc watch`, `graph` and the report of replaced nodes
+// for reporting companies without a leader (leader_watch.go). `doc watch`, `graph`, `demo` and the report of replaced nodes
 // (replacement_watch.go) run between commands. Run waits for all of these. The readline library has goroutines of its own. One
 // of them stays blocked after Close; it holds no resources.
 //

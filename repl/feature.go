@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"context"
 	"reflect"
 	"strings"
 )
@@ -30,7 +31,9 @@ type Feature struct {
 	// HeldChange runs in place of Verb.Run for a command that changes data, while `raft hold` has suspended a company. Such a change
 	// cannot finish until the user delivers its messages, so it must not block the shell.
 	HeldChange func(*Shell, *Call) (Result, error)
-	Close      func(*Shell) // called when the shell ends; stops the feature's background work
+	// Pause suspends the feature's background load until resume is called. It waits for requests in progress until ctx ends.
+	Pause func(ctx context.Context, s *Shell) (resume func())
+	Close func(*Shell) // called when the shell ends; stops the feature's background work
 }
 
 // FileUse is a set of properties of a command's FILE argument.
@@ -88,6 +91,24 @@ func addNew[V any](table, entries map[string]V) {
 func StateOf[M ~map[string]V, V any](s *Shell) M {
 	m, _ := s.state.LoadOrStore(reflect.TypeFor[M](), M{})
 	return m.(M)
+}
+
+// PauseLoad suspends the load that features put on the cluster in the background, for a command that needs a quiet cluster.
+func (s *Shell) PauseLoad(ctx context.Context) (resume func()) {
+	ctx, cancel := context.WithTimeout(ctx, s.QuickTimeout())
+	defer cancel()
+
+	var resumes []func()
+	for _, f := range features {
+		if f.Pause != nil {
+			resumes = append(resumes, f.Pause(ctx, s))
+		}
+	}
+	return func() {
+		for _, resume := range resumes {
+			resume()
+		}
+	}
 }
 
 func (s *Shell) closeFeatures() {

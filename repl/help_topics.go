@@ -35,7 +35,7 @@ var groups = []topic{
 		"These commands inject process, network, disk and clock faults into the running cluster, and remove them. `kill` and `revive` stop and restart nodes.",
 		"breaking.md", nil},
 	{"chaos testing", []string{"chaos", "testing", "drills"},
-		"A drill injects a repeatable series of faults under load and checks the results. The monkey injects random faults in the background while you use the cluster.",
+		"`demo` runs a sample load while you inject faults. A drill injects a repeatable series of faults under load and checks the results. The monkey injects random faults in the background while you use the cluster.",
 		"drills.md", nil},
 	{"administration", []string{"admin", "membership"},
 		"These commands change the cluster's membership, leaders and data format, and check and repair its replicas.",

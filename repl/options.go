@@ -28,7 +28,7 @@ type Options struct {
 	Control client.Launcher // nil: kill, revive, pause and resume answer unsupported
 	Grapher Grapher         // nil: graph answers unsupported
 	Watcher GraphWatcher    // nil: graph --follow answers unsupported
-	Dialer  Dialer          // nil: drill answers unsupported
+	Dialer  Dialer          // nil: drill and demo answer unsupported
 	Begin   Begin           // nil: begin answers unsupported
 	Drill   DrillSetup
 

@@ -70,6 +70,7 @@ func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Res
 		return func(Result, bool) []Field { return nil }
 	}
 
+	resumeLoad := s.PauseLoad(ctx) // a trace cannot always tell other requests from the effects of its command
 	t := tracer.Start(ctx, cluster, s.traceDialer())
 	heap := s.Heap // `begin` and `commit` replace it
 	heap.SetTrace(t.Observe)
@@ -84,6 +85,7 @@ func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Res
 			s.Console.Say(format.Gray, "tracing the effects until the cluster is quiet; Ctrl-C ends the trace")
 		}
 		result := t.Finish(ctx, quiet)
+		resumeLoad()
 		heap.SetTrace(nil)
 		s.inTrace = false
 

@@ -1,5 +1,5 @@
-// Package drills has the shell commands that test the cluster under random faults and compare its replicas: drill, monkey and
-// verify.
+// Package drills has the shell commands that test the cluster under load and faults, and compare its replicas: demo, drill,
+// monkey and verify.
 //
 // A drill runs its own clients while it injects faults, and then checks their results; package internal/lab/drill does the work.
 // The monkey injects faults in the background, while users work. The launcher, which owns the nodes' processes, runs it. The

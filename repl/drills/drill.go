@@ -86,6 +86,7 @@ func drillVerbs() []repl.Verb {
 			Examples: []string{"drill --seed 7 --for 2s --faults kill,pause --script faults.txt", "drill --replay faults.txt"},
 		},
 		monkeyVerb(),
+		demoVerb(),
 		{
 			Name:    "verify",
 			Forms:   []string{"[COMPANY]"},
@@ -341,6 +342,10 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Options.Control == nil || s.Options.Dialer == nil { // Dialer connects the drill's own clients
 		return repl.Result{}, message.Errorf(message.Unsupported,
 			"cannot run a drill: this shell has no launcher to kill and revive nodes; use `dmalloc drill`, or the shell of `dmalloc up`")
+	}
+	if currentDemo(s) != nil {
+		return repl.Result{}, message.Errorf(message.InvalidArgument,
+			"cannot run a drill: it needs exclusive use of the heap, and the demo is using it; run `demo stop` first")
 	}
 	if err := q.prepareFiles(); err != nil {
 		return repl.Result{}, err

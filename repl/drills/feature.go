@@ -15,7 +15,9 @@ import (
 func Feature() repl.Feature {
 	return repl.Feature{
 		Verbs:    drillVerbs(),
-		Groups:   map[string][]string{"chaos testing": {"drill", "monkey"}},
+		Groups:   map[string][]string{"chaos testing": {"demo", "drill", "monkey"}},
+		Pause:    pauseDemo,
+		Close:    closeDemo,
 		Complete: map[string]func(repl.Completion) []string{"LIST": drillKindLists},
 		OptionSets: map[string][]string{
 			"OPTION": format.Map(allDrillOptions(), func(o drillOption) string { return o.name + " " + o.value }),

@@ -141,6 +141,9 @@ func hold(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, repl.NoLauncher("hold")
 	}
 
+	resumeLoad := s.PauseLoad(c.Ctx) // so that the hold begins without messages
+	defer resumeLoad()
+
 	s.QuickDirectory(c) // this tells the client if the owners have changed
 	ready := func(v raftlog.View) bool { return v.Held() || isQuiet(v) }
 	if _, err := awaitView(s, c, id, quietWait, ready); err != nil {
