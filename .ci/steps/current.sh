@@ -11,9 +11,10 @@ readme_packages=$(git show HEAD:README.md | sed -n 's/^sudo apt install \([^#]*\
 : "${readme_packages:?the README has no line that begins with sudo apt install}"
 
 # The new root downloads with this machine's settings and certificates. Like `apt install`, it takes recommended packages.
+# Xvfb stands in for the newcomer's screen.
 apt-config dump | sed -nE '/^Acquire::(Check-|https?::)/p' >"$work/apt.conf"
 echo 'APT::Install-Recommends "true";' >>"$work/apt.conf"
-mmdebstrap --quiet --variant=minbase --aptopt="$work/apt.conf" --dpkgopt=force-unsafe-io --include="$readme_packages" unstable "$root"
+mmdebstrap --quiet --variant=minbase --aptopt="$work/apt.conf" --dpkgopt=force-unsafe-io --include="$readme_packages xvfb" unstable "$root"
 cp /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"
 printf '127.0.0.1 localhost %s\n' "$HOSTNAME" >"$root/etc/hosts"
 
@@ -61,6 +62,8 @@ for graph in /tmp/{allocations,cluster,elections,trace}.dot dotgen/testdata/*.do
 	done
 	echo "rendered $graph"
 done
+
+as_newcomer .ci/xdot_window.py bin/dmalloc
 
 TIMEFORMAT='./test.sh took %0R s'
 time tested as_newcomer ./test.sh
