@@ -2,6 +2,8 @@ package dotgen
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -16,40 +18,129 @@ const (
 	unknown = "unknown"
 )
 
-// DrawCluster draws the nodes and their links, above a table that shows who owns and leads each company.
+// The cluster graph has a heading, a body with the network and the table side by side, and a footer. Sizes are in points.
+const (
+	clusterMargin = 14
+	textSize      = 14                                // of the heading and the footer
+	textPitch     = 18                                // from one of their lines to the next
+	verdictHeight = (1 + maxVerdictLines) * textPitch // of the heading
+	legendLines   = 2
+	faultLines    = 3
+	footerHeight  = (legendLines + faultLines) * textPitch
+)
+
+// DrawCluster draws the nodes and their links, beside a table that shows who owns and leads each company. The size of the drawing
+// depends only on the numbers of nodes and companies, so a fault neither moves nor enlarges it.
 func DrawCluster(s picture.State) string {
+	const title = "nodes, companies and links"
 	s = ordered(s)
 	if len(s.Nodes) == 0 && len(s.Companies) == 0 {
-		g := newGraph("cluster")
-		note(g, "note", "no information about the cluster")
-		return write(g, "nodes, companies and links")
+		return emptyFrame("cluster", title, "no information about the cluster")
 	}
 
-	nodes := bold(plural.Count(len(s.Nodes), "node") + plain(unhealthyText(s)))
-	companies := plural.Count(len(shards(s)), "company")
-	const legend = signLead + " leader, " + signOwns + " follower, " + signAway + " unreachable"
-	title := titled(nodes+", "+companies+"; "+legend, s)
-	if len(s.Nodes) > maxDrawn {
-		// There are too many nodes to draw as a network, so the links become rows of the table.
-		const withLinks = true
-		matrix := drawMatrix(s, withLinks)
-		return write(tableGraph("cluster", title, matrix), "nodes, companies and links")
+	m := newMatrix(s)
+	at := layOutCluster(len(s.Nodes), m)
+	m.draw(at.table)
+	letters := min(charsIn(at.heading.width, textSize), maxLine)
+
+	var b strings.Builder
+	b.WriteString(header(title))
+	b.WriteString("digraph cluster {\n\tlayout=nop2; splines=false; outputorder=edgesfirst; pad=0;\n")
+	b.WriteString("\tnode [shape=plain, fontname=Helvetica];\n")
+	writePanel(&b, "frame", at.frame, nil)
+	writePanel(&b, "heading", at.heading, clusterHeading(s, letters))
+	writePanel(&b, "footer", at.footer, slices.Concat(wrapLegend(s, m, letters), faultList(s, letters)))
+	fmt.Fprintf(&b, "\tcluster [id=\"cluster\", fontsize=%d, pos=\"%s\", label=<%s>];\n", m.fontSize, at.table.center(), m.String())
+	if hasNetwork(s) {
+		writeNetwork(&b, s)
+	}
+	b.WriteString("}\n")
+	return b.String()
+}
+
+// hasNetwork reports whether the nodes are few enough to be drawn as a network. If not, their links are rows of the table.
+func hasNetwork(s picture.State) bool { return len(s.Nodes) <= maxDrawn }
+
+// clusterLayout has the places of the parts of the cluster graph. The center of the network is the origin.
+type clusterLayout struct{ frame, heading, table, footer area }
+
+func layOutCluster(nodes int, m *matrix) clusterLayout {
+	var network, networkColumn float64 // its diameter, and that with the space up to the table
+	if hasNetwork(m.state) {
+		network = 2 * (networkRadius(nodes) + nodeRadius)
+		networkColumn = network + clusterMargin
 	}
 
-	// The table becomes the caption of the network, which shows the links itself.
-	const withLinks = false
-	caption := &table{}
-	caption.open(`BORDER="0" CELLSPACING="4"`)
-	rows := []string{
-		networkLegend(s),
-		tagged(`FONT POINT-SIZE="13"`, title),
-		drawMatrix(s, withLinks).String(),
+	// The frame is as wide as its contents need, and then as high as the window allows.
+	width := max(frameWidth, networkColumn+m.minWidth()+2*clusterMargin)
+	const outsideBody = verdictHeight + footerHeight + 2*clusterMargin
+	body := max(width*frameHeight/frameWidth-outsideBody, network, m.minHeight())
+
+	left := -network / 2
+	inner := width - 2*clusterMargin
+	top := body/2 + verdictHeight
+	return clusterLayout{
+		frame:   area{left - clusterMargin, top + clusterMargin, width, body + outsideBody},
+		heading: area{left, top, inner, verdictHeight},
+		table:   area{left + networkColumn, body / 2, inner - networkColumn, body},
+		footer:  area{left, -body / 2, inner, footerHeight},
 	}
-	for _, content := range rows {
-		caption.row(func() { caption.cell("", content) })
+}
+
+// writePanel writes a graph node that fills an area, with lines of escaped text in its top left corner.
+func writePanel(b *strings.Builder, id string, a area, lines []string) {
+	t := &table{}
+	t.open(`BORDER="0" CELLPADDING="0" CELLSPACING="0"`)
+	for _, line := range lines {
+		t.row(func() { t.cell(fmt.Sprintf(`HEIGHT="%d" ALIGN="LEFT"`, textPitch), line) })
 	}
-	caption.close()
-	return header("nodes, companies and links") + drawNetwork(s, caption.String())
+	rest := max(int(a.height)-len(lines)*textPitch, 1)
+	t.row(func() { t.cell(fmt.Sprintf(`WIDTH="%.0f" HEIGHT="%d"`, a.width, rest), "") })
+	t.close()
+	fmt.Fprintf(b, "\t%s [id=\"%[1]s\", fontsize=%d, pos=\"%s\", label=<%s>];\n", id, textSize, a.center(), t.String())
+}
+
+// inked escapes lines for a cell, and gives them a colour.
+func inked(colour string, lines []string) (escaped []string) {
+	for _, line := range lines {
+		escaped = append(escaped, coloured(colour, plain(line)))
+	}
+	return escaped
+}
+
+// clusterHeading returns the counts of nodes and companies, and the verdict.
+func clusterHeading(s picture.State, letters int) []string {
+	counts := plural.Count(len(s.Nodes), "node") + unhealthyText(s) + "; " + plural.Count(len(shards(s)), "company")
+	return append([]string{bold(plain(counts))}, inked(inkOf(s.State), verdict(s, letters))...)
+}
+
+// wrapLegend explains the signs in a table that has been drawn, and the lines of the network.
+func wrapLegend(s picture.State, m *matrix, letters int) []string {
+	entries := slices.Concat(m.legend, networkLegend(s))
+	return inked(inkGrey, wrapInto(strings.Join(entries, "; "), letters, legendLines))
+}
+
+// faultList names as many of the injected faults as fit, and counts the others.
+func faultList(s picture.State, letters int) []string {
+	if len(s.Faults) == 0 {
+		return nil
+	}
+	var names []string
+	for _, f := range s.Faults[:min(len(s.Faults), maxFaults)] {
+		names = append(names, cut(f.Fault, letters))
+	}
+
+	for {
+		text := plural.Noun(len(s.Faults), "injected fault") + ": " + strings.Join(names, "; ")
+		if omitted := len(s.Faults) - len(names); omitted > 0 {
+			text += "; and " + plural.Count(omitted, "more fault")
+		}
+		lines := wrapInto(text, letters, faultLines+1)
+		if len(lines) <= faultLines { // one name always fits
+			return inked(inkOrange, lines)
+		}
+		names = names[:len(names)-1]
+	}
 }
 
 // describeNode returns the lines of a node's tooltip.

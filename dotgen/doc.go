@@ -2,15 +2,16 @@
 // `top`, it renders a picture.State and does not assess the cluster's health itself.
 //
 //	DrawHeap       a bar per company, above its blocks and free ranges in address order; it needs only the dot layout
-//	DrawCluster    the nodes and their links, with faults on the edges, above a table with a mark for each replica
+//	DrawCluster    the nodes and their links, with faults on the edges, beside a table with a mark for each replica
 //	DrawElections  a timeline with a lane per company, and node events across all lanes
-//	DrawTrace      a sequence diagram of a traced command, with a lane per node
+//	DrawTrace      a sequence diagram of a traced command, with a lane per node; DrawTraceExcerpt fits it into a window
 //
 //	DOTGEN1  Output is deterministic, whatever the order of the input lists. Everything is sorted and deduplicated by all
 //	    the fields that are drawn, before any id is assigned.
-//	DOTGEN2  Names and other input are displayed, never interpreted. Text is escaped by quote, or by plain and hint
-//	    inside a table, and no shape parses its label as a record.
+//	DOTGEN2  Names and other input are displayed, never interpreted. Text is escaped by quote and tooltip, or by plain
+//	    and hint inside a table, and no shape parses its label as a record.
 //	DOTGEN3  Every picture is bounded and fits on a screen. A note counts or names whatever is omitted.
+//	DOTGEN4  A fault or another trace does not enlarge a picture, because xdot keeps its zoom when it reloads (frame.go).
 //
 // Each box, ellipse and cell of a node, a company or a block has an id attribute, such as block_0x500000001000,
 // so that scripts can find it in the DOT file or in a rendered SVG. The names n1, n2 come from github.com/emicklei/dot.

@@ -26,11 +26,24 @@ const (
 	// DefaultTenures is the default limit on the tenures (leader terms) shown for each company.
 	DefaultTenures = 50
 
-	maxMoments    = 120  // term starts, term ends and events on the axis; earlier ones are omitted
-	maxEvents     = 24   // events that have a line; earlier ones are left out
-	axisWidth     = 1000 // of the time axis, in points
-	openTermWidth = 60   // extra width for terms that have not ended
-	eventLevels   = 7    // rows of event labels above the lanes
+	maxMoments  = 120 // term starts, term ends and events on the axis; earlier ones are omitted
+	maxEvents   = 24  // events that have a line; earlier ones are left out
+	eventLevels = 7   // rows of event labels above the lanes
+
+	laneNameWidth = 95  // to the left of the axis
+	axisWidth     = 880 // of the time axis
+	openTermWidth = 125 // extra width for terms that have not ended
+	eventsBottom  = 30  // from the middle of the first lane to the lowest row of event labels
+	aboveLanes    = eventsBottom + (eventLevels+titleLines)*linePitch + 10
+	belowLanes    = 20 // for the labels of the axis
+)
+
+// The text of a drawing with explicit positions.
+const (
+	drawingFontSize = 12
+	charWidth       = 7.5
+	linePitch       = 15 // from one line to the next
+	titleLines      = 3
 )
 
 // Elections is what DrawElections draws.
@@ -45,9 +58,7 @@ type Elections struct {
 func DrawElections(in Elections) string {
 	all := uniqueFunc(in.Tenures, compareTenures)
 	if len(all) == 0 {
-		g := newGraph("elections")
-		note(g, "note", "no elections recorded")
-		return write(g, "elections")
+		return emptyFrame("elections", "elections", "no elections recorded")
 	}
 
 	in.State = ordered(in.State)
@@ -58,19 +69,25 @@ func DrawElections(in Elections) string {
 
 	g := newGraph("elections")
 	g.Attr("layout", dot.Literal("nop")) // use our own positions
-	g.Attr("labelloc", dot.Literal("t"))
 
 	lanes := lanesOf(in.State, all)
-	// The lanes share about 1300 points of height, but each gets between 18 and 26.
-	pitch := min(max(1300/len(lanes), 18), 26)                        // points from one company to the next
-	d := drawing{g: g, scale: timeline, ids: idSet{}, bar: pitch - 7} // 7 points stay empty between two bars
+	// The lanes share the height of the smallest frame, but each gets between 20 and 44 points.
+	pitch := min(max((frameHeight-aboveLanes-belowLanes)/len(lanes), 20), 44)
+	frame := area{
+		left:   -laneNameWidth,
+		top:    aboveLanes,
+		width:  frameWidth,
+		height: float64(max(frameHeight, aboveLanes+len(lanes)*pitch+belowLanes)),
+	}
+	addFrame(g, frame)
+
+	d := drawing{g: g, frame: frame, scale: timeline, ids: idSet{}, bar: pitch * 3 / 4}
 	for i, id := range lanes {
 		tenures := slices.DeleteFunc(slices.Clone(all), func(t message.Tenure) bool { return t.Company != id })
 		d.lane(id, -i*pitch, tenures, in.State)
 	}
 	d.ticks(-len(lanes) * pitch)
 	d.events(events, (len(lanes)-1)*pitch)
-	corner(g, axisWidth+openTermWidth+130, 0)
 
 	start := time.UnixMilli(timeline.moments[0]).UTC().Format("2006-01-02 15:04:05.000")
 	title := "leaders of each company, in seconds since " + start + " UTC"
@@ -81,7 +98,7 @@ func DrawElections(in Elections) string {
 	if in.State.Partial != "" {
 		title = in.State.Partial + "; " + title
 	}
-	g.Attr("label", quote(title))
+	d.title(title)
 	return write(g, "elections")
 }
 
@@ -193,6 +210,7 @@ func (s scale) since(ms int64) string { return seconds(ms - s.moments[0]) }
 // drawing places boxes at explicit positions.
 type drawing struct {
 	g     *dot.Graph
+	frame area
 	scale scale
 	ids   idSet
 	bar   int // height of a tenure's bar
@@ -205,7 +223,7 @@ func (d *drawing) put(id, colour, label, hint string, left, right float64, y, he
 	n.Attr("width", quote(fmt.Sprintf("%.3f", max(right-left, 1)/72)))
 	n.Attr("height", quote(fmt.Sprintf("%.3f", float64(height)/72)))
 	n.Attr("fixedsize", dot.Literal("shape")) // avoids a warning if the text is wider than expected
-	n.Attr("fontsize", dot.Literal("10"))
+	n.Attr("fontsize", drawingFontSize)
 	if hint != "" {
 		n.Attr("tooltip", tooltip(hint))
 	}
@@ -213,11 +231,31 @@ func (d *drawing) put(id, colour, label, hint string, left, right float64, y, he
 }
 
 // write draws text without a box.
-func (d *drawing) write(id, text, colour string, left, right float64, y int) {
-	n := d.put(id, white, text, text, left, right, y, 14)
+func (d *drawing) write(id, text, colour string, left, right float64, y int) dot.Node {
+	n := d.put(id, white, text, "", left, right, y, linePitch)
 	n.Attr("shape", dot.Literal("plaintext"))
 	n.Attr("style", quote(""))
+	n.Attr("margin", 0)
 	n.Attr("fontcolor", quote(colour))
+	return n
+}
+
+// writeFrom draws text that begins at left. It is cut at the edge of the frame, and its tooltip has all of it.
+func (d *drawing) writeFrom(id, text, colour string, left float64, y int) {
+	shown := cut(visible(text), charsIn(d.frame.left+d.frame.width-left, drawingFontSize))
+	n := d.write(id, shown, colour, left, left+charWidth*float64(utf8.RuneCountInString(shown)), y)
+	// Graphviz centres text, unless the line ends with \l. Insert that before the closing quote.
+	n.Attr("label", dot.Literal(strings.TrimSuffix(string(quote(shown)), `"`)+`\l"`))
+	n.Attr("tooltip", tooltip(text))
+}
+
+// title draws text in the top left corner of the frame.
+func (d *drawing) title(text string) {
+	const margin = 8
+	letters := charsIn(frameWidth-2*margin, drawingFontSize)
+	for i, line := range wrapInto(text, letters, titleLines) {
+		d.writeFrom("title", line, "black", d.frame.left+margin, int(d.frame.top)-(i+1)*linePitch)
+	}
 }
 
 // fits returns the first of the texts that fits into width, or "" if none does.
@@ -233,13 +271,13 @@ func fits(width float64, texts ...string) string {
 // lane draws one company at the height y: its name to the left of the axis, and then all its tenures with the gaps between them.
 func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s picture.State) {
 	name := "company_" + id.String()
-	d.write(name, companyName(id), "black", -90, -6, y)
+	d.writeFrom(name, companyName(id), "black", 8-laneNameWidth, y)
 	hasLeader := true
 	if i := slices.IndexFunc(s.Companies, func(c picture.Company) bool { return c.ID == id }); i >= 0 {
 		hasLeader = s.Companies[i].Leader != nil
 	}
 	if len(all) == 0 {
-		d.write(name+"_unknown", "no elections recorded", inkGrey, 0, 140, y)
+		d.writeFrom(name+"_unknown", "no elections recorded", inkGrey, 0, y)
 	}
 
 	for i, t := range all {
@@ -297,10 +335,10 @@ func (d *drawing) gap(id, text string, left, right float64, y int) {
 	if point := strings.IndexByte(text, '.'); point >= 0 {
 		short = text[:point+len(".00")]
 	}
-	n := d.put(id, red, fits(right-left, text, short), text+" without a leader", left, right, y, 10)
+	n := d.put(id, red, fits(right-left, text, short), text+" without a leader", left, right, y, 14)
 	n.Attr("fillcolor", quote("#e57373"))
 	n.Attr("color", quote(inkRed))
-	n.Attr("fontsize", dot.Literal("8"))
+	n.Attr("fontsize", 11)
 }
 
 // hue returns the colour of a leader. Its box also shows the node's number.
@@ -316,8 +354,8 @@ func (d *drawing) ticks(y int) {
 		if at := d.scale.at[i]; at >= free {
 			elapsedMS := ms - d.scale.moments[0]
 			text := strconv.FormatFloat(float64(elapsedMS)/1000, 'f', 2, 64)
-			d.write("time_"+strconv.FormatInt(elapsedMS, 10), text, inkGrey, at-30, at+30, y+4)
-			free = at + float64(len(text))*6.5 + 8 // about 6.5 points for each character, and a margin
+			d.write("time_"+strconv.FormatInt(elapsedMS, 10), text, inkGrey, at-30, at+30, y)
+			free = at + float64(len(text))*charWidth + 12
 		}
 	}
 }
@@ -339,8 +377,8 @@ func (d *drawing) events(all []picture.Event, height int) {
 		id := "at_event_" + strconv.FormatUint(e.ID, 10)
 		text := cut(e.Text, 34)
 		f := flag{at: d.scale.x(e.AtMS)}
-		// The label extends to the right, by about 6.2 points for each character. Raise it above the later flags that it reaches.
-		end := f.at + float64(utf8.RuneCountInString(text))*6.2
+		// The label extends to the right, so raise it above the later flags that it reaches.
+		end := f.at + float64(utf8.RuneCountInString(text))*charWidth
 		for _, l := range later {
 			if l.at <= end+4 {
 				f.level = max(f.level, l.level+1)
@@ -349,14 +387,15 @@ func (d *drawing) events(all []picture.Event, height int) {
 		if f.level >= eventLevels { // no space for a label; the line's tooltip has the text
 			f.level = 0
 		} else {
-			d.write(id+"_text", text, inkRed, f.at, end, 20+f.level*13)
+			d.writeFrom(id+"_text", text, inkRed, f.at+3, eventsBottom+f.level*linePitch)
 			later = append(later, f)
 		}
 
-		// The line is a box one point wide. It reaches from its label's row (13 points each) to 12 points below the last lane.
-		top := 14 + f.level*13
+		// The line is a box one point wide. It reaches from the top of its label to just below the last lane.
+		top := eventsBottom + f.level*linePitch + linePitch/2
+		bottom := -height - d.bar/2 - 3
 		about := d.scale.since(e.AtMS) + ": " + e.Text
-		line := d.put(id, red, "", about, f.at-0.5, f.at+0.5, (top-height-12)/2, top+height+12)
+		line := d.put(id, red, "", about, f.at-0.5, f.at+0.5, (top+bottom)/2, top-bottom)
 		line.Attr("color", quote(inkRed))
 		line.Attr("fillcolor", quote(inkRed))
 	}

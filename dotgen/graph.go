@@ -55,21 +55,6 @@ func box(g *dot.Graph, id, colour string, lines ...string) dot.Node {
 	return n
 }
 
-// corner adds an invisible point that gives the picture a minimum size, because xdot keeps its zoom when it reloads a file.
-func corner(g *dot.Graph, x, y int) {
-	n := g.Node("corner")
-	n.Attr("shape", dot.Literal("point"))
-	n.Attr("style", dot.Literal("invis"))
-	n.Attr("pos", quote(strconv.Itoa(x)+","+strconv.Itoa(y)))
-}
-
-// note adds a remark about what is not drawn (DOTGEN3).
-func note(g *dot.Graph, id, text string) dot.Node {
-	n := box(g, id, white, text)
-	n.Attr("shape", dot.Literal("note"))
-	return n
-}
-
 // list formats ids in order and without duplicates. It returns "none" for an empty list.
 func list[T ~uint32](ids []T) string {
 	if len(ids) == 0 {

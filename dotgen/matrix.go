@@ -1,6 +1,7 @@
 package dotgen
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -13,65 +14,121 @@ import (
 )
 
 const (
+	maxSpelled = 5  // nodes whose columns are wide enough for words; with more, cells have signs that a legend explains
 	maxColumns = 64 // nodes that have a column of their own; with more, each company names its owners
-	maxLinked  = 24 // nodes whose links have a row
-	maxLinks   = 24 // links that are named where nodes have no columns
+	maxLinked  = 24 // rows for links, where there is no network
 	maxFaults  = 12 // faults that are named
 )
 
-// drawMatrix draws a row per company and a column per node, with a mark where the node owns the company. If withLinks is set, the
-// links follow as further rows.
-func drawMatrix(s picture.State, withLinks bool) *table {
-	nodeStates := states(s)
-	t := &table{}
-	wide := len(s.Nodes) > maxColumns // too many nodes for a column each: one column lists each company's owners instead
-	padding := 3
-	if len(s.Nodes) > 32 && !wide {
-		padding = 1 // narrower cells, so that this many columns fit
-	}
-	t.open(fmt.Sprintf(`BORDER="0" CELLBORDER="1" COLOR="%s" CELLSPACING="0" CELLPADDING="%d"`, lineGrey, padding))
+// The widths of the columns and the heights of the rows, in points.
+const (
+	nameWidth       = 86
+	spelledWidth    = 64 // of a node's column with words
+	signWidth       = 22 // of a node's column with signs
+	ownersWidth     = 420
+	termWidth       = 44
+	usedWidth       = 126
+	minProblemWidth = 190 // the last column takes the remaining width
+	headHeight      = 34
+	minRowHeight    = 15
+	maxRowHeight    = 54
+)
 
-	t.row(func() {
-		if wide {
-			t.cell(`BORDER="0"`, "")
-			t.cell(`BORDER="0" ALIGN="LEFT"`, coloured(inkGrey, "nodes"))
-		} else {
-			t.cell(`BORDER="0" ALIGN="RIGHT"`, coloured(inkGrey, "node"))
-			for _, n := range s.Nodes {
-				t.head(n)
-			}
-		}
-		t.cell(`BORDER="0" ALIGN="RIGHT"`, coloured(inkGrey, "term"))
-		t.cell(`BORDER="0" ALIGN="RIGHT"`, coloured(inkGrey, "used"))
-		t.cell(`BORDER="0" WIDTH="180"`, "")
-	})
+// matrix is the table of the cluster graph. It has a row per company and a column per node, with a mark where the node owns the
+// company. If there is no network, the links follow as further rows. No text is larger than its cell, which Graphviz would enlarge.
+type matrix struct {
+	table
+	state    picture.State
+	states   map[message.NodeID]string
+	fontSize int
+	legend   []string // explains the signs that have been drawn
 
-	for _, c := range s.Companies {
-		t.row(func() {
-			t.cell(attr("id", "company_"+c.ID.String())+`BORDER="0" ALIGN="RIGHT"`, companyName(c.ID))
-			if wide {
-				t.cell(`ALIGN="LEFT"`, coloured(inkOf(c.State), plain(ownersText(c, nodeStates))))
-			} else {
-				t.marks(c, s.Nodes, nodeStates)
-			}
-			t.cell(`BORDER="0" ALIGN="RIGHT"`, ifKnown(c, message.TermText(c.Term)))
-			t.cell(`BORDER="0" ALIGN="RIGHT"`, used(c))
-			t.cell(`BORDER="0" ALIGN="LEFT"`, problemText(c))
-		})
-	}
-
-	if wide {
-		t.linkList(s)
-	} else if withLinks {
-		t.links(s)
-	}
-	t.faults(s)
-	t.close()
-	return t
+	rowHeight    int
+	problemWidth int
 }
 
-// head draws the header of a node's column.
-func (t *table) head(n picture.Node) {
+func newMatrix(s picture.State) *matrix {
+	m := &matrix{
+		state:    s,
+		states:   states(s),
+		fontSize: 13,
+		legend:   []string{signLead + " leader", signOwns + " follower", signAway + " unreachable"},
+	}
+	if !hasNetwork(s) {
+		m.fontSize = 11 // for rows of minRowHeight
+	}
+	return m
+}
+
+func (m *matrix) spelled() bool    { return len(m.state.Nodes) <= maxSpelled }
+func (m *matrix) hasColumns() bool { return len(m.state.Nodes) <= maxColumns }
+
+func (m *matrix) columnWidth() int {
+	if m.spelled() {
+		return spelledWidth
+	}
+	return signWidth
+}
+
+// maxRows returns the number of rows below the head if all links are faulty.
+func (m *matrix) maxRows() int {
+	if hasNetwork(m.state) {
+		return max(len(m.state.Companies), 1)
+	}
+	return len(m.state.Companies) + maxLinked + 1
+}
+
+func (m *matrix) minWidth() float64 {
+	nodes := ownersWidth
+	if m.hasColumns() {
+		nodes = len(m.state.Nodes) * m.columnWidth()
+	}
+	return float64(nameWidth + nodes + termWidth + usedWidth + minProblemWidth)
+}
+
+func (m *matrix) minHeight() float64 {
+	return float64(headHeight + m.maxRows()*max(minRowHeight, m.fontSize+4))
+}
+
+// draw writes the table, which is as wide as the area and at most as high.
+func (m *matrix) draw(a area) {
+	m.problemWidth = minProblemWidth + int(a.width-m.minWidth())
+	m.rowHeight = min((int(a.height)-headHeight)/m.maxRows(), maxRowHeight)
+
+	m.open(`BORDER="0" CELLBORDER="1" COLOR="` + lineGrey + `" CELLSPACING="0" CELLPADDING="0"`)
+	m.row(m.heads)
+	for _, c := range m.state.Companies {
+		m.row(func() { m.company(c) })
+	}
+	if !m.hasColumns() {
+		m.linkList()
+	} else if !hasNetwork(m.state) {
+		m.links()
+	}
+	m.close()
+}
+
+// heads draws the first row, which sets the widths of the columns.
+func (m *matrix) heads() {
+	head := func(width int, align, text string) {
+		m.cell(fmt.Sprintf(`BORDER="0" WIDTH="%d" HEIGHT="%d" ALIGN="%s"`, width, headHeight, align), coloured(inkGrey, text))
+	}
+	if m.hasColumns() {
+		head(nameWidth, "LEFT", "node")
+		for _, n := range m.state.Nodes {
+			m.nodeHead(n)
+		}
+	} else {
+		head(nameWidth, "LEFT", "")
+		head(ownersWidth, "LEFT", "nodes")
+	}
+	head(termWidth, "RIGHT", "term")
+	head(usedWidth, "CENTER", "used")
+	head(m.problemWidth, "LEFT", "")
+}
+
+// nodeHead draws the header of a node's column.
+func (m *matrix) nodeHead(n picture.Node) {
 	fill := ""
 	text := bold(n.ID.String())
 	if n.State != alive {
@@ -79,29 +136,45 @@ func (t *table) head(n picture.Node) {
 		if n.State != "dead" {
 			fill = ` BGCOLOR="` + fillWarn + `"`
 		}
-		text += "<BR/>" + small(inkRed, plain(stateWord(n.State)))
+		text += "<BR/>" + coloured(inkRed, m.wordOrSign(stateWord(n.State)))
 	}
 	about := strings.TrimSpace(strings.Join(describeNode(n), ", "))
 	// Graphviz shows a cell's TITLE as a tooltip only if the cell is a link, hence the empty HREF here and elsewhere.
-	t.cell(attr("id", "node_"+n.ID.String())+attr("TITLE", about)+`HREF="#" BORDER="0" WIDTH="20"`+fill, text)
+	link := attr("id", "node_"+n.ID.String()) + attr("TITLE", about) + `HREF="#"`
+	m.cell(fmt.Sprintf(`%s BORDER="0" WIDTH="%d"%s`, link, m.columnWidth(), fill), text)
+}
+
+// company draws the cells of a company's row.
+func (m *matrix) company(c picture.Company) {
+	id := attr("id", "company_"+c.ID.String())
+	m.cell(id+fmt.Sprintf(`BORDER="0" ALIGN="LEFT" HEIGHT="%d"`, m.rowHeight), companyName(c.ID))
+	if m.hasColumns() {
+		m.marks(c)
+	} else {
+		owners := cut(ownersText(c, m.states), charsIn(ownersWidth, m.fontSize))
+		m.cell(`ALIGN="LEFT"`, coloured(inkOf(c.State), plain(owners)))
+	}
+	m.cell(`BORDER="0" ALIGN="RIGHT"`, ifKnown(c, message.TermText(c.Term)))
+	m.cell(`BORDER="0"`, used(c))
+	m.cell(`BORDER="0" ALIGN="LEFT"`, m.problem(c))
 }
 
 // marks draws a company's cells, one per node.
-func (t *table) marks(c picture.Company, nodes []picture.Node, nodeStates map[message.NodeID]string) {
+func (m *matrix) marks(c picture.Company) {
 	at := map[message.NodeID]picture.Owner{}
 	for _, o := range c.Owners {
 		at[o.Node] = o
 	}
-	for _, n := range nodes {
+	for _, n := range m.state.Nodes {
 		o, owns := at[n.ID]
 		if !owns {
-			t.cell("", "")
+			m.cell("", "")
 			continue
 		}
 
 		fill := fillWarn
-		text := votePrefix(c, o) + ownership(o, nodeStates)
-		about := text
+		var text string
+		about := votePrefix(c, o) + ownership(o, m.states)
 		switch o.Mark {
 		case picture.Leads:
 			fill = fillLead
@@ -115,28 +188,45 @@ func (t *table) marks(c picture.Company, nodes []picture.Node, nodeStates map[me
 			text = signOwns
 			about = "follower"
 		default:
-			text = small("#222222", plain(votePrefix(c, o)+sign(o.Mark)))
+			text = m.wordOrSign(about)
 		}
-		tooltip := companyName(c.ID) + " on " + nodeName(n.ID) + ": " + about
-		t.cell(attr("TITLE", tooltip)+`HREF="#" BGCOLOR="`+fill+`"`, text)
+		title := companyName(c.ID) + " on " + nodeName(n.ID) + ": " + about
+		m.cell(attr("TITLE", title)+`HREF="#" BGCOLOR="`+fill+`"`, text)
 	}
 }
 
-// sign returns a short label for a mark.
-func sign(m picture.Mark) string {
-	switch m {
-	case picture.Asks:
-		return "candidate"
-	case picture.Grants:
-		return "voted"
-	case picture.Joins:
-		return "joining"
-	case picture.Leaves:
-		return "leaving"
-	case picture.Behind:
-		return "lagging"
+// signs stand for the states of nodes and owners in narrow columns.
+var signs = map[string]string{
+	"dead":          "†",
+	"paused":        "P",
+	"silent":        "S",
+	"starting":      "↑",
+	"candidate":     "C",
+	"pre-candidate": "c",
+	"voted":         "V",
+	"pre-voted":     "v",
+	"joining":       "+",
+	"leaving":       "−",
+	"catching up":   "»",
+	"cut off":       "/",
+}
+
+// wordOrSign returns the content of a cell in a node's column: the word if such columns are wide, and otherwise its sign, which
+// it adds to the legend.
+func (m *matrix) wordOrSign(word string) string {
+	if m.spelled() {
+		size := 11
+		if len(word) > len("catching up") {
+			size = 9
+		}
+		return tagged(fmt.Sprintf(`FONT POINT-SIZE="%d"`, size), plain(cut(word, len("pre-candidate"))))
 	}
-	return string(m)
+
+	sign := cmp.Or(signs[word], "?")
+	if entry := sign + " " + word; !slices.Contains(m.legend, entry) {
+		m.legend = append(m.legend, entry)
+	}
+	return sign
 }
 
 // used formats a company's usage and capacity. The directory, company 0, stores no allocations and has neither.
@@ -144,13 +234,32 @@ func used(c picture.Company) string {
 	if c.ID == 0 {
 		return ""
 	}
-	return plain("  " + ifKnown(c, short(c.Used)) + " of " + short(c.Capacity))
+	return plain(ifKnown(c, short(c.Used)) + " of " + short(c.Capacity))
+}
+
+// problem returns the cell that describes a company's problem. If the whole text does not fit, the advice at its end is omitted,
+// because the verdict has it too.
+func (m *matrix) problem(c picture.Company) string {
+	size := m.fontSize - 1
+	letters := charsIn(float64(m.problemWidth), size)
+	maxLines := max(m.rowHeight/(size+3), 1)
+
+	ink, text := problemText(c)
+	if len(wrapInto(text, letters, maxLines+1)) > maxLines {
+		text, _, _ = strings.Cut(text, "; ")
+	}
+
+	var content string
+	for _, line := range inked(ink, wrapInto(text, letters, maxLines)) {
+		content += line + `<BR ALIGN="LEFT"/>`
+	}
+	return tagged(fmt.Sprintf(`FONT POINT-SIZE="%d"`, size), content)
 }
 
 // problemText describes a company's problem, if it has one.
-func problemText(c picture.Company) string {
+func problemText(c picture.Company) (ink, text string) {
 	if c.Why != "" {
-		return coloured(inkOf(c.State), plain(c.Why))
+		return inkOf(c.State), c.Why
 	}
 	var away, voters int
 	for _, o := range c.Owners {
@@ -165,18 +274,19 @@ func problemText(c picture.Company) string {
 
 	switch {
 	case c.State == health.Unavailable:
-		return coloured(inkRed, "unavailable")
+		return inkRed, "unavailable"
 	case c.Leader == nil:
-		return coloured(inkRed, "no leader")
+		return inkRed, "no leader"
 	case away > 0:
-		return coloured(inkOrange, fmt.Sprintf("%d of %d owners", voters-away, voters))
+		return inkOrange, fmt.Sprintf("%d of %d owners", voters-away, voters)
 	}
-	return ""
+	return inkGrey, ""
 }
 
 // links draws a row for each node that has links to show: all links of a custom topology, or the impaired links of a full mesh.
 // It shares the node columns.
-func (t *table) links(s picture.State) {
+func (m *matrix) links() {
+	s := m.state
 	at := map[[2]message.NodeID]picture.Link{}
 	rows := map[message.NodeID]bool{}
 	for _, l := range normalizeLinks(s.Links) {
@@ -193,11 +303,11 @@ func (t *table) links(s picture.State) {
 		}
 		left--
 		if left < 0 {
-			t.remark(s, fmt.Sprintf("and the links of %s", plural.Count(len(rows)-maxLinked, "more node")))
+			m.remark(fmt.Sprintf("and the links of %s", plural.Count(len(rows)-maxLinked, "more node")))
 			return
 		}
-		t.row(func() {
-			t.cell(`BORDER="0" ALIGN="RIGHT"`, coloured(inkGrey, "links of "+nodeName(from.ID)))
+		m.row(func() {
+			m.cell(`BORDER="0" ALIGN="LEFT"`, tagged(`FONT POINT-SIZE="10"`, coloured(inkGrey, "links of "+nodeName(from.ID))))
 			for _, to := range s.Nodes {
 				l, ok := at[[2]message.NodeID{from.ID, to.ID}]
 				fill := fillPale
@@ -205,7 +315,7 @@ func (t *table) links(s picture.State) {
 				about := linkText(l)
 				switch {
 				case !ok:
-					t.cell("", "")
+					m.cell("", "")
 					continue
 				case l.Cut:
 					fill = fillRed
@@ -213,53 +323,56 @@ func (t *table) links(s picture.State) {
 				case l.Loss > 0:
 					percent := strconv.FormatFloat(l.Loss*100, 'f', 0, 64)
 					fill = fillWarn
-					text = small("#222222", plain(percent+"%"))
+					text = tiny(percent + "%")
 				case l.SlowUS > 0:
-					ms := strconv.FormatFloat(float64(l.SlowUS)/1000, 'f', -1, 64)
 					fill = fillWarn
-					text = small("#222222", plain(ms+"ms"))
+					text = tiny(roundedDelay(l.SlowUS))
 				default:
 					text = signOwns
 					about = "direct"
 				}
-				tooltip := fmt.Sprintf("%s to %s: %s", nodeName(from.ID), nodeName(to.ID), about)
-				t.cell(attr("TITLE", tooltip)+`HREF="#" BGCOLOR="`+fill+`"`, text)
+				title := fmt.Sprintf("%s to %s: %s", nodeName(from.ID), nodeName(to.ID), about)
+				m.cell(attr("TITLE", title)+`HREF="#" BGCOLOR="`+fill+`"`, text)
 			}
 		})
 	}
 }
 
-// linkList lists the impaired links, for tables that have no node columns.
-func (t *table) linkList(s picture.State) {
-	links := slices.DeleteFunc(normalizeLinks(s.Links), func(l picture.Link) bool { return linkText(l) == "" })
-	for i, l := range links {
-		if i == maxLinks {
-			t.remark(s, "and "+plural.Count(len(links)-i, "more link"))
-			return
-		}
-		t.remark(s, fmt.Sprintf("link %s-%s: %s", l.A, l.B, linkText(l)))
+// tiny returns the content of a narrow cell for a figure of up to four characters.
+func tiny(figure string) string { return tagged(`FONT POINT-SIZE="7"`, plain(figure)) }
+
+// roundedDelay formats a delay in about four characters. The cell's tooltip has the exact value.
+func roundedDelay(us int64) string {
+	ms := (us + 999) / 1000
+	if ms < 100 {
+		return fmt.Sprintf("%dms", ms)
 	}
+	if ms < 10_000 {
+		return fmt.Sprintf("%.1fs", float64(ms)/1000)
+	}
+	return fmt.Sprintf("%ds", ms/1000)
 }
 
-// faults lists the injected faults.
-func (t *table) faults(s picture.State) {
-	for i, f := range s.Faults {
-		if i == maxFaults {
-			t.remark(s, "and "+plural.Count(len(s.Faults)-i, "more fault"))
+// linkList lists the impaired links, for tables that have no node columns.
+func (m *matrix) linkList() {
+	links := slices.DeleteFunc(normalizeLinks(m.state.Links), func(l picture.Link) bool { return linkText(l) == "" })
+	for i, l := range links {
+		if i == maxLinked {
+			m.remark("and " + plural.Count(len(links)-i, "more link"))
 			return
 		}
-		t.remark(s, "injected fault: "+f.Fault)
+		m.remark(fmt.Sprintf("link %s-%s: %s", l.A, l.B, linkText(l)))
 	}
 }
 
 // remark adds a line of text below the table.
-func (t *table) remark(s picture.State, text string) {
-	// The text spans all columns: those of the nodes, or the single one of a wide table, and the four others.
-	span := min(len(s.Nodes), maxColumns) + 4
-	if len(s.Nodes) > maxColumns {
-		span = 5
+func (m *matrix) remark(text string) {
+	// The text spans all columns: those of the nodes, or the single one of the owners, and the four others.
+	span := 1 + 4
+	if m.hasColumns() {
+		span = len(m.state.Nodes) + 4
 	}
-	t.row(func() {
-		t.cell(fmt.Sprintf(`BORDER="0" ALIGN="LEFT" COLSPAN="%d"`, span), coloured(inkGrey, plain(text)))
+	m.row(func() {
+		m.cell(fmt.Sprintf(`BORDER="0" ALIGN="LEFT" COLSPAN="%d"`, span), coloured(inkGrey, plain(text)))
 	})
 }

@@ -22,20 +22,17 @@ const (
 	nodeRadius   = 30 // in points
 )
 
-// drawNetwork draws the nodes on an ellipse, with their links, above a caption. The positions do not depend on the faults, so nothing
-// moves when xdot reloads the file. It writes DOT itself, because a mesh has hundreds of edges and a live view redraws them often.
-func drawNetwork(s picture.State, caption string) string {
-	var b strings.Builder
-	b.Grow(len(caption) + 400*len(s.Nodes) + 40*len(s.Nodes)*len(s.Nodes))
-	fmt.Fprintf(&b, "digraph cluster {\n\tlayout=nop2; splines=false; outputorder=edgesfirst; pad=0.2; fontname=Helvetica; fontsize=%s; labelloc=b;\n", pointSize)
-	fmt.Fprintf(&b, "\tlabel=<%s>;\n", caption)
-	fmt.Fprintf(&b, "\tnode [shape=circle, style=filled, fixedsize=shape, width=%.2f, margin=0, fontname=Helvetica, fontsize=14];\n", 2*nodeRadius/72.0)
+// writeNetwork draws the nodes on a circle around the origin, with their links. It writes DOT itself, because a mesh has hundreds
+// of edges and a live view redraws them often.
+func writeNetwork(b *strings.Builder, s picture.State) {
+	b.Grow(400*len(s.Nodes) + 40*len(s.Nodes)*len(s.Nodes))
+	fmt.Fprintf(b, "\tnode [shape=circle, style=filled, fixedsize=shape, width=%.2f, margin=0, fontsize=15];\n", 2*nodeRadius/72.0)
 	b.WriteString("\tedge [dir=none, fontname=Helvetica, fontsize=12];\n")
 
 	links := drawnLinks(s)
 	n := network{state: s, states: states(s), at: placeNodes(s, links)}
 	for _, x := range s.Nodes {
-		fmt.Fprintf(&b, "\tn%d [id=\"network_node_%[1]d\", label=<%s>, tooltip=%s, %s, pos=\"%s\"];\n",
+		fmt.Fprintf(b, "\tn%d [id=\"network_node_%[1]d\", label=<%s>, tooltip=%s, %s, pos=\"%s\"];\n",
 			x.ID, nodeLabel(x), tooltip(describeNode(x)...), nodeStyle(x), n.at[x.ID])
 	}
 
@@ -52,10 +49,8 @@ func drawNetwork(s picture.State, caption string) string {
 		n.cuts = health.CutBy(s.Faults, int(s.Nodes[len(s.Nodes)-1].ID)+1)
 	}
 	for _, l := range links {
-		n.writeLink(&b, l)
+		n.writeLink(b, l)
 	}
-	b.WriteString("}\n")
-	return b.String()
 }
 
 // network is the information that writeLink needs about the whole picture.
@@ -177,27 +172,25 @@ func drawnLinks(s picture.State) []picture.Link {
 	return append(all, listed...)
 }
 
-// placeNodes puts the nodes on an ellipse, clockwise from the top. Those of a topology are in depth-first order, in which the links
+// networkRadius returns the distance of the nodes from the center. The circumference holds all nodes, at least 8 points apart, and
+// in a small network leaves space for a label between neighbors.
+func networkRadius(nodes int) float64 {
+	return math.Ceil(max(165, float64(nodes)*(2*nodeRadius+8)/(2*math.Pi)))
+}
+
+// placeNodes puts the nodes on a circle, clockwise from the top. Those of a topology are in depth-first order, in which the links
 // of a line, a ring or a tree do not cross.
 func placeNodes(s picture.State, links []picture.Link) map[message.NodeID]point {
 	n := float64(len(s.Nodes))
-	radius := max(130, n*(2*nodeRadius+12)/(2*math.Pi)) // the circumference must hold all nodes, 12 points apart
-	stretch := 1.0
-	if n > maxSmall {
-		radius = max(radius, 170)
-		stretch = 1.6 // wide, like a screen
-	} else if n > 5 {
-		radius = 26 * n // leaves space for a label between neighbors
-	}
-
+	radius := networkRadius(len(s.Nodes))
 	at := make(map[message.NodeID]point, len(s.Nodes))
 	var visit func(message.NodeID)
 	visit = func(id message.NodeID) {
 		if _, placed := at[id]; placed {
 			return
 		}
-		sin, cos := math.Sincos(2 * math.Pi * float64(len(at)) / n) // len(at) is the next free place on the ellipse
-		at[id] = point{radius * stretch * sin, radius * cos}
+		sin, cos := math.Sincos(2 * math.Pi * float64(len(at)) / n) // len(at) is the next free place on the circle
+		at[id] = point{radius * sin, radius * cos}
 		for _, l := range links {
 			if !s.Mesh && (l.A == id || l.B == id) {
 				visit(l.A + l.B - id) // the other end
@@ -223,7 +216,7 @@ func nodeLabel(n picture.Node) string {
 	}
 	label := bold("n" + n.ID.String())
 	for _, line := range details {
-		label += "<BR/>" + tagged(`FONT POINT-SIZE="10"`, plain(cut(line, 12)))
+		label += "<BR/>" + tagged(`FONT POINT-SIZE="11"`, plain(cut(line, 12)))
 	}
 	return label
 }
@@ -258,13 +251,15 @@ func nodeStyle(n picture.Node) string {
 }
 
 // networkLegend explains the lines that the network has, other than working links.
-func networkLegend(s picture.State) string {
-	var parts []string
+func networkLegend(s picture.State) (entries []string) {
+	if !hasNetwork(s) {
+		return nil
+	}
 	if slices.ContainsFunc(s.Links, func(l picture.Link) bool { return l.Cut }) {
-		parts = append(parts, coloured(inkRed, "dashed link: cut"))
+		entries = append(entries, "dashed link: cut")
 	}
 	if slices.ContainsFunc(s.Links, func(l picture.Link) bool { return !l.Cut && linkText(l) != "" }) {
-		parts = append(parts, coloured(inkOrange, "thick link: slow or lossy"))
+		entries = append(entries, "thick link: slow or lossy")
 	}
-	return strings.Join(parts, "; ")
+	return entries
 }

@@ -105,14 +105,6 @@ func ifKnown(c picture.Company, text string) string {
 	return text
 }
 
-// titled returns a table's title with the verdict below it.
-func titled(title string, s picture.State) string {
-	for _, line := range verdict(s, 110) {
-		title += "<BR/>" + coloured(inkOf(s.State), plain(line))
-	}
-	return title
-}
-
 // inkOf returns the colour of text about a state. Red is reserved for what does not work.
 func inkOf(s health.State) string {
 	switch s {

@@ -5,8 +5,6 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/emicklei/dot"
 )
 
 // Colours and symbols for tables. An ink is a colour of text or lines, a fill is a background, and a sign is a symbol in a cell.
@@ -27,7 +25,6 @@ const (
 	signLead  = "★"
 	signOwns  = "•"
 	signAway  = "✕"
-	pointSize = "11"
 )
 
 // table builds a Graphviz HTML-like table. Its methods write attributes and content verbatim, so callers must escape text.
@@ -62,8 +59,6 @@ func bold(s string) string { return tagged("B", s) }
 
 func coloured(colour, s string) string { return tagged(`FONT COLOR="`+colour+`"`, s) }
 
-func small(colour, s string) string { return tagged(`FONT POINT-SIZE="8" COLOR="`+colour+`"`, s) }
-
 // tagged wraps content in a tag. It omits the tag for empty content, which Graphviz would reject.
 func tagged(tag, content string) string {
 	if content == "" {
@@ -71,22 +66,6 @@ func tagged(tag, content string) string {
 	}
 	name, _, _ := strings.Cut(tag, " ")
 	return "<" + tag + ">" + content + "</" + name + ">"
-}
-
-// tableGraph returns a graph that consists of one table and its title.
-func tableGraph(name, title string, t *table) *dot.Graph {
-	g := dot.NewGraph(dot.Directed)
-	g.ID(name)
-	g.Attr("fontname", dot.Literal("Helvetica"))
-	g.Attr("labelloc", dot.Literal("t"))
-	g.Attr("label", dot.HTML(title))
-	n := g.Node(name)
-	n.Attr("id", quote(name))
-	n.Attr("shape", dot.Literal("plain"))
-	n.Attr("fontname", dot.Literal("Helvetica"))
-	n.Attr("fontsize", dot.Literal(pointSize))
-	n.Attr("label", dot.HTML(t.String()))
-	return g
 }
 
 // cut truncates a string to the given number of characters, including an ellipsis.

@@ -2,9 +2,11 @@ package dotgen
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/emicklei/dot"
 
@@ -13,66 +15,122 @@ import (
 )
 
 const (
-	maxTraceRows = 120 // later lines of a trace are omitted
-	rowPitch     = 22  // points from one line of a trace to the next
-	charWidth    = 6.3 // of a text, in points
+	maxTraceRows = 120 // later lines of a whole trace are omitted
+	excerptRows  = 28  // fit into the smallest frame
+
+	// In points. x grows from the first lane, and y upward from the first row.
+	rowPitch       = 22  // from one line of a trace to the next
+	maxRowPitch    = 34  // the same for a short trace
+	timeWidth      = 125 // to the left of the first lane
+	lanesWidth     = 440 // that the lanes share
+	wholeLanePitch = 50  // the least distance of two lanes in a whole trace
+	aboveRows      = titleLines*linePitch + 55
 )
 
 // DrawTrace draws a trace as a sequence diagram. It has a lane for each node, and a row for each line of the trace's text. An arrow
 // ends at the row before which its message arrived. Rows are evenly spaced, because an election takes a thousand times as long as
 // a message.
 func DrawTrace(t *trace.Trace) string {
-	g := newGraph("trace")
 	lines := t.Lines()
-	if len(lines) == 0 {
-		note(g, "note", "the trace has no events")
-		return write(g, "trace")
-	}
-
-	notes := slices.Clone(t.Notes)
+	var notes []string
 	if len(lines) > maxTraceRows {
 		notes = append(notes, fmt.Sprintf("%d later lines are not shown", len(lines)-maxTraceRows))
 		lines = lines[:maxTraceRows]
 	}
-	g.Attr("layout", dot.Literal("nop")) // use our own positions
-	g.Attr("labelloc", dot.Literal("t"))
-	g.Attr("label", quote(append([]string{"trace of `" + t.Command + "`, in milliseconds"}, notes...)...))
 
-	s := sequence{drawing: drawing{g: g, ids: idSet{}}, lines: lines}
+	// The frame grows until the lanes and the texts fit.
+	s := newSequence(t, trace.Excerpt{Lines: lines})
+	s.pitch = max(s.pitch, wholeLanePitch)
 	for _, l := range lines {
-		s.lanes = append(s.lanes, l.Steps[0].Node)
+		letters := min(utf8.RuneCountInString(visible(s.text(l))), maxLine)
+		s.frame.width = max(s.frame.width, timeWidth+s.textX()+charWidth*float64(letters+1))
+	}
+	s.frame.height = max(s.frame.height, aboveRows-s.rowY(len(lines))+linePitch)
+	return s.draw(t, notes)
+}
+
+// DrawTraceExcerpt is DrawTrace for a window. Its size is the same for every trace. Of an election or another long trace, it draws
+// the main steps, as an interactive shell prints them.
+func DrawTraceExcerpt(t *trace.Trace) string {
+	e := t.Excerpt(t.Focus, excerptRows)
+	var notes []string
+	if e.Summary {
+		notes = append(notes, "main steps in "+e.Company.Name())
+	}
+	if e.Omitted > 0 {
+		notes = append(notes, fmt.Sprintf("%d lines are left out at the dashed line", e.Omitted))
+	}
+	if len(notes) > 0 {
+		notes = append(notes, fmt.Sprintf("`trace --last` shows all %d lines", len(t.Lines())))
+	}
+	return newSequence(t, e).draw(t, notes)
+}
+
+// newSequence lays out some lines of a trace in the smallest frame.
+func newSequence(t *trace.Trace, e trace.Excerpt) *sequence {
+	lanes := traceLanes(e.Lines)
+	return &sequence{
+		drawing: drawing{
+			g:     newGraph("trace"),
+			frame: area{left: -timeWidth, top: aboveRows, width: frameWidth, height: frameHeight},
+			ids:   idSet{},
+		},
+		lines:       e.Lines,
+		torn:        e.Omitted > 0,
+		showCompany: len(t.Companies()) > 1 && !e.Summary,
+		lanes:       lanes,
+		pitch:       min(lanesWidth/float64(len(lanes)), 110),
+		rowPitch:    min(max(excerptRows*rowPitch/max(len(e.Lines), 1), rowPitch), maxRowPitch),
+	}
+}
+
+// draw returns the diagram. notes say which lines are missing.
+func (s *sequence) draw(t *trace.Trace, notes []string) string {
+	if len(s.lines) == 0 {
+		return emptyFrame("trace", "trace", "the trace has no events")
+	}
+	s.g.Attr("layout", dot.Literal("nop")) // use our own positions
+	addFrame(s.g, s.frame)
+	s.title(strings.Join(slices.Concat([]string{"trace of `" + t.Command + "`, in milliseconds"}, notes, t.Notes), "; "))
+
+	for _, n := range s.lanes {
+		s.lane(n)
+	}
+	for i := range s.lines {
+		s.row(i)
+	}
+	if s.torn {
+		s.tear(len(s.lines) / 2)
+	}
+	return write(s.g, "trace")
+}
+
+// traceLanes returns the nodes that take part in the lines, after the shell.
+func traceLanes(lines []*trace.Line) (lanes []message.NodeID) {
+	for _, l := range lines {
+		for _, step := range l.Steps {
+			lanes = append(lanes, step.Node)
+		}
 		for _, m := range l.Messages() {
-			s.lanes = append(s.lanes, m.From, m.To)
+			lanes = append(lanes, m.From, m.To)
 		}
 	}
 	// Adding 1 wraps NoNode around to 0, so that the shell's lane comes first.
-	s.lanes = uniqueFunc(s.lanes, func(a, b message.NodeID) int { return int(int32(a+1) - int32(b+1)) })
-	s.pitch = float64(min(max(500/len(s.lanes), 50), 110)) // the lanes share 500 points, but each gets between 50 and 110
-
-	// Each lane is a box with the node's name, and a vertical line from there to below the last row.
-	for _, n := range s.lanes {
-		x := s.laneX(n)
-		head := s.put("lane_"+trace.Name(n), grey, trace.Name(n), "", x-22, x+22, rowPitch+6, 20)
-		foot := s.point(x, rowY(len(lines)))
-		s.line(head, foot, "grey60").Attr("dir", dot.Literal("none"))
-	}
-
-	several := len(t.Companies()) > 1
-	for i := range lines {
-		s.row(i, several)
-	}
-	return write(g, "trace")
+	return uniqueFunc(lanes, func(a, b message.NodeID) int { return int(int32(a+1) - int32(b+1)) })
 }
 
 // sequence is a sequence diagram that is being drawn.
 type sequence struct {
 	drawing
-	lines []*trace.Line
-	lanes []message.NodeID
-	pitch float64 // points from one lane to the next
+	lines       []*trace.Line
+	torn        bool // lines are missing in the middle
+	showCompany bool // each text names its company
+	lanes       []message.NodeID
+	pitch       float64 // points from one lane to the next
+	rowPitch    int     // points from one row to the next
 }
 
-func rowY(row int) float64 { return float64(-row * rowPitch) }
+func (s *sequence) rowY(row int) float64 { return float64(-row * s.rowPitch) }
 
 func (s *sequence) laneX(n message.NodeID) float64 {
 	return s.pitch * float64(slices.Index(s.lanes, n))
@@ -92,56 +150,100 @@ func (s *sequence) line(from, to dot.Node, colour string) dot.Edge {
 	return s.g.Edge(from, to).Attr("color", quote(colour)).Attr("arrowsize", dot.Literal("0.7"))
 }
 
-// row draws one line of the trace: its time, a dot on its node's lane, its messages and its text.
-func (s *sequence) row(i int, showCompany bool) {
+// lane draws a box with a node's name, and a vertical line from there to below the last row.
+func (s *sequence) lane(n message.NodeID) {
+	x := s.laneX(n)
+	width := min(s.pitch-2, 50)
+	name := trace.Name(n)
+	label := fits(width, name, strings.TrimPrefix(name, "n"), name[:2])
+	head := s.put("lane_"+name, grey, label, name, x-width/2, x+width/2, 30, 20)
+	foot := s.point(x, s.rowY(len(s.lines)))
+	s.line(head, foot, "grey60").Attr("dir", dot.Literal("none"))
+}
+
+// tear draws a dashed line above a row, where lines are left out.
+func (s *sequence) tear(row int) {
+	y := s.rowY(row) + float64(s.rowPitch)/2
+	left := s.point(s.frame.left+10, y)
+	right := s.point(s.frame.left+s.frame.width-10, y)
+	s.line(left, right, "black").Attr("dir", dot.Literal("none")).Attr("style", dot.Literal("dashed"))
+}
+
+// textX returns the position at which the texts begin.
+func (s *sequence) textX() float64 { return s.pitch*float64(len(s.lanes)-1) + 36 }
+
+// text returns the text of a line's row.
+func (s *sequence) text(l *trace.Line) string {
+	const maxActors = 24 // characters; the dots on the lanes show the others
+	text := cut(l.Actors(), maxActors) + ": " + l.Label()
+	if first := l.Steps[0]; s.showCompany && first.InCompany {
+		return "[" + first.Company.Name() + "] " + text
+	}
+	return text
+}
+
+// row draws one line of the trace: its time, a dot on the lane of each node that takes its steps, its messages and its text.
+func (s *sequence) row(i int) {
 	l := s.lines[i]
-	y := rowY(i)
+	y := s.rowY(i)
 	id := "event_" + strconv.Itoa(i+1)
 	first := l.Steps[0]
 	colour := traceColour(l.Steps[len(l.Steps)-1])
-	x := s.laneX(first.Node)
-	textX := s.pitch*float64(len(s.lanes)-1) + 30
-	text := trace.Name(first.Node) + ": " + l.Label()
-	if showCompany && first.InCompany {
-		text = "[" + first.Company.Name() + "] " + text
-	}
+	textX := s.textX()
+	text := s.text(l)
 
-	mark := s.put(id, colour, "", text, x-4, x+4, int(y), 8)
-	mark.Attr("shape", dot.Literal("circle"))
-	mark.Attr("color", quote(colour))
-	guide := s.line(mark, s.point(textX, y), "grey80")
+	marks := map[message.NodeID]dot.Node{}
+	for _, step := range l.Steps {
+		if _, drawn := marks[step.Node]; drawn {
+			continue
+		}
+		x := s.laneX(step.Node)
+		mark := s.put(id, colour, "", text, x-4, x+4, int(y), 8)
+		mark.Attr("shape", dot.Literal("circle"))
+		mark.Attr("color", quote(colour))
+		marks[step.Node] = mark
+	}
+	guide := s.line(marks[first.Node], s.point(textX-4, y), "grey80")
 	guide.Attr("dir", dot.Literal("none"))
 	guide.Attr("style", dot.Literal("dotted"))
 
-	s.write(id+"_ms", fmt.Sprintf("%9s", trace.Millis(first.US)), "grey40", -90, -20, int(y))
-	textEnd := textX + 16 + charWidth*float64(min(len(text), maxLine))
-	s.write(id+"_text", text, colour, textX, textEnd, int(y))
-	// Graphviz centres text, unless the line ends with \l. Insert that before the closing quote.
-	flushLeft := strings.TrimSuffix(string(quote(text)), `"`) + `\l"`
-	s.g.Node(id+"_text").Attr("label", dot.Literal(flushLeft))
-
-	// Draw an arrow for each message. It is dashed if the time at one of its ends is unknown.
+	s.write(id+"_ms", fmt.Sprintf("%10s", trace.Millis(first.US)), "grey40", 10-timeWidth, -30, int(y))
+	s.writeFrom(id+"_text", text, colour, textX, int(y))
 	for _, m := range l.Messages() {
-		toX := s.laneX(m.To)
-		switch {
-		case m.Way == trace.Received: // the time of sending is unknown
-			start := s.point(s.laneX(m.From), y+rowPitch/2)
-			s.line(start, mark, colour).Attr("style", dot.Literal("dashed"))
-		case m.Lost: // the arrow stops short of the receiver's lane
-			distance := max(x-toX, toX-x, 1) // the absolute value, but never 0
-			end := s.point(toX+(x-toX)*0.3*s.pitch/distance, y-rowPitch/2)
-			s.line(mark, end, colour).Attr("arrowhead", dot.Literal("tee"))
-		case m.ArrivedUS == nil: // the time of arrival is unknown
-			end := s.point(toX, y-rowPitch/2)
-			s.line(mark, end, colour).Attr("style", dot.Literal("dashed"))
-		default: // end the arrow just above the first row that is not earlier than the arrival
-			before := i + 1
-			for before < len(s.lines) && s.lines[before].Steps[0].US < *m.ArrivedUS {
-				before++
-			}
-			s.line(mark, s.point(toX, rowY(before)+rowPitch/4), colour)
+		s.arrow(i, m, marks[m.Node], colour)
+	}
+}
+
+// arrow draws a message of row i, whose step has the given mark. It is dashed if the time at one of its ends is unknown.
+func (s *sequence) arrow(i int, m *trace.Step, mark dot.Node, colour string) {
+	y := s.rowY(i)
+	halfRow := float64(s.rowPitch) / 2
+	fromX := s.laneX(m.From)
+	toX := s.laneX(m.To)
+	switch {
+	case m.Way == trace.Received: // the time of sending is unknown
+		s.line(s.point(fromX, y+halfRow), mark, colour).Attr("style", dot.Literal("dashed"))
+	case m.Lost: // the arrow stops short of the receiver's lane
+		end := s.point(toX+math.Copysign(0.3*s.pitch, fromX-toX), y-halfRow)
+		s.line(mark, end, colour).Attr("arrowhead", dot.Literal("tee"))
+	case m.ArrivedUS == nil: // the time of arrival is unknown
+		s.line(mark, s.point(toX, y-halfRow), colour).Attr("style", dot.Literal("dashed"))
+	default:
+		s.line(mark, s.point(toX, s.rowY(s.rowAfter(i, m))+halfRow/2), colour)
+	}
+}
+
+// rowAfter returns the first row after row i that is not earlier than the arrival of m. A row that several nodes share has the time
+// of the first, so the recipient's own step counts too. Otherwise a reply could be drawn above the request that caused it.
+func (s *sequence) rowAfter(i int, m *trace.Step) int {
+	byRecipient := func(step *trace.Step) bool { return step.Node == m.To && step.US >= *m.ArrivedUS }
+	for row := i + 1; row < len(s.lines); row++ {
+		steps := s.lines[row].Steps
+		if steps[0].US >= *m.ArrivedUS || slices.ContainsFunc(steps, byRecipient) {
+			return row
 		}
 	}
+	return len(s.lines)
 }
 
 // traceColour returns the colour of an event: red for a failure, black for the client's request and reply, green for committing

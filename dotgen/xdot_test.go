@@ -117,7 +117,7 @@ func TestUsersTextSurvivesEveryGraph(t *testing.T) {
 			"allocations": DrawHeap(heapOf(texts)),
 			"cluster":     DrawCluster(s),
 			"elections":   DrawElections(Elections{State: s, Tenures: tenures}),
-			"trace":       DrawTrace(traced),
+			"trace":       DrawTraceExcerpt(traced),
 		} {
 			shown := strings.Join(parseWithXdot(t, graph).Texts, "\n")
 			for _, want := range texts {

@@ -90,6 +90,7 @@ func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Res
 		s.inTrace = false
 
 		result.Command = cmd.FullName()
+		result.Focus = s.CurrentCompany()
 		if len(result.Steps) > 0 {
 			s.LastTrace().Store(&result)
 		}
@@ -189,7 +190,7 @@ func (s *Shell) summarize(t *trace.Trace, r Result) (summary string, notes []str
 	below := strings.Join(notes, "\n") + "\n" + r.Text + r.Note
 	below = tty.Fold(strings.TrimSpace(below)+"\n", width)
 	freeRows := height - promptRows - strings.Count(below, "\n")
-	summary = t.Summary(s.CurrentCompany(), width, max(minRows, freeRows))
+	summary = t.Summary(t.Focus, width, max(minRows, freeRows))
 	if summary == "" {
 		return "", traceNotes(t)
 	}

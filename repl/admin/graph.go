@@ -27,7 +27,8 @@ func graphVerb() repl.Verb {
 		Does:    "draw the heap, the cluster, its elections or a trace",
 		Each:    []string{"open xdot on a graph that follows the cluster", "write the graph to a DOT file"},
 		More: "The xdot window closes when the shell exits. The graph of a trace is a sequence diagram of the last " +
-			"command that was traced. To write a file that is named like a graph, write ./cluster. With --follow, the " +
+			"command that was traced. The window shows the main steps of a long trace, and a file that is written once " +
+			"has the others too. To write a file that is named like a graph, write ./cluster. With --follow, the " +
 			"shell rewrites the file in the background after every change, until the shell exits or you run `graph` on " +
 			"the same FILE without --follow. The allocations graph shows the blocks of each company in address order, " +
 			"the free ranges (holes) between them, and the space of tables and documents. With up to 30 allocations, " +
@@ -49,7 +50,8 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	draw, watch := graphSource(s, view)
+	inWindow := name == "" || (c.Flag("--follow") && s.Options.Interactive)
+	draw, watch := graphSource(s, view, inWindow)
 	if draw == nil {
 		return repl.Result{}, message.Errorf(message.Unsupported,
 			"this shell cannot write graphs; use the shell that `dmalloc up` opens")

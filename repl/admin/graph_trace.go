@@ -14,12 +14,16 @@ import (
 const traceCheckInterval = 200 * time.Millisecond
 
 // graphSource returns the functions that draw and follow a kind of graph. Traces come from the shell, and all other graphs from
-// the cluster.
-func graphSource(s *repl.Shell, view string) (repl.Grapher, repl.GraphWatcher) {
+// the cluster. inWindow says that someone watches the graph, so that a trace must fit a window.
+func graphSource(s *repl.Shell, view string, inWindow bool) (repl.Grapher, repl.GraphWatcher) {
 	if view != "trace" {
 		return s.Options.Grapher, s.Options.Watcher
 	}
 
+	drawTrace := dotgen.DrawTrace
+	if inWindow {
+		drawTrace = dotgen.DrawTraceExcerpt
+	}
 	last := s.LastTrace()
 	draw := func(context.Context, string) (string, error) {
 		t := last.Load()
@@ -27,12 +31,12 @@ func graphSource(s *repl.Shell, view string) (repl.Grapher, repl.GraphWatcher) {
 			return "", message.Errorf(message.InvalidArgument,
 				"there is no trace to draw yet; trace a command first, as in `trace m 100`")
 		}
-		return dotgen.DrawTrace(t), nil
+		return drawTrace(t), nil
 	}
 	watch := func(ctx context.Context, _ string, show func(string) error) error {
 		current := last.Load()
 		for {
-			if err := show(dotgen.DrawTrace(current)); err != nil {
+			if err := show(drawTrace(current)); err != nil {
 				return err
 			}
 

@@ -11,7 +11,9 @@ import (
 // Trace is what happened during one command, in causal order.
 type Trace struct {
 	Command string // its name, without arguments
-	Steps   []Step
+	// Focus is the company that the user was working with. A summary prefers it to others that are equally eventful.
+	Focus message.CompanyID
+	Steps []Step
 	// Missing lists the nodes of which some or all events are missing, and Notes says why. Notes also says if times are estimates.
 	Missing []message.NodeID
 	Notes   []string

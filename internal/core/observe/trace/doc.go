@@ -22,6 +22,7 @@
 // work of other clients.
 //
 // Summary reduces an election, a restart or a change of membership to the steps of one company that fit a screen.
+// Excerpt makes the same selection for a diagram.
 //
 // Next: package recorder, which stores the events on a node, and package tracer, which fetches them for the shell.
 package trace

@@ -69,11 +69,14 @@ func (l *Line) isSameBroadcast(last, s *Step) bool {
 // leadsTo has the message that directly follows from a local event.
 var leadsTo = map[Kind]Kind{Apply: Reply, Read: Reply, Timeout: PreVote, SyncVote: VoteReply}
 
+// Actors names the nodes that take the steps of the line.
+func (l *Line) Actors() string { return names(l.Steps, func(s *Step) message.NodeID { return s.Node }) }
+
 // route returns the nodes of a local event, or the senders and the recipients of a message.
 func (l *Line) route() string {
 	messages := l.Messages()
 	if len(messages) == 0 {
-		return names(l.Steps, func(s *Step) message.NodeID { return s.Node })
+		return l.Actors()
 	}
 	senders := names(messages, func(s *Step) message.NodeID { return s.From })
 	recipients := names(messages, func(s *Step) message.NodeID { return s.To })

@@ -31,16 +31,61 @@ const (
 // only ordinary work.
 func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
 	fits := func(text string) bool { return strings.Count(text, "\n") <= rows }
-	companies := t.Companies()
-	eventful := slices.ContainsFunc(t.Steps, func(s Step) bool { return s.weight() > 0 })
-	if !eventful || len(companies) == 0 {
+	if !t.eventful() {
 		return ""
 	}
-	if len(companies) == 1 && fits(t.Text(width)) {
+	if len(t.Companies()) == 1 && fits(t.Text(width)) {
 		return ""
 	}
 
 	company := t.mostEventful(preferred)
+	lines := t.mainLines(company, func(lines []*Line) bool { return fits(table(lines, []message.CompanyID{company}, width)) })
+	if text := table(lines, []message.CompanyID{company}, width); fits(text) {
+		return text
+	}
+
+	for keep := min(rows, len(lines)) / 2; ; keep-- {
+		text := table(ends(lines, keep), []message.CompanyID{company}, width)
+		text += fmt.Sprintf("(%d main steps in the middle do not fit)\n", len(lines)-2*keep)
+		if fits(text) || keep == 0 {
+			return text
+		}
+	}
+}
+
+// Excerpt is the part of a trace that fits into a number of lines.
+type Excerpt struct {
+	Lines   []*Line
+	Summary bool              // the lines are the main steps of Company, as in Summary
+	Company message.CompanyID // only if Summary is set
+	Omitted int               // lines that are missing between the two halves of Lines
+}
+
+// Excerpt selects at most rows lines by the rules of Summary. Of a long trace that has only ordinary work, it keeps both ends.
+func (t *Trace) Excerpt(preferred message.CompanyID, rows int) Excerpt {
+	fits := func(lines []*Line) bool { return len(lines) <= rows }
+	e := Excerpt{Lines: t.Lines()}
+	simple := len(t.Companies()) == 1 && fits(e.Lines)
+	if t.eventful() && !simple {
+		e.Summary = true
+		e.Company = t.mostEventful(preferred)
+		e.Lines = t.mainLines(e.Company, fits)
+	}
+	if !fits(e.Lines) {
+		keep := rows / 2
+		e.Omitted = len(e.Lines) - 2*keep
+		e.Lines = ends(e.Lines, keep)
+	}
+	return e
+}
+
+// eventful reports whether a company in the trace has more than ordinary work.
+func (t *Trace) eventful() bool {
+	return len(t.Companies()) > 0 && slices.ContainsFunc(t.Steps, func(s Step) bool { return s.weight() > 0 })
+}
+
+// mainLines drops the least important steps of a company until the rest fits. It keeps the essential ones even if they do not.
+func (t *Trace) mainLines(company message.CompanyID, fits func([]*Line) bool) (lines []*Line) {
 	steps := slices.DeleteFunc(slices.Clone(t.Steps), func(s Step) bool { return s.InCompany && s.Company != company })
 	campaign := essential // the level of the decisive campaign; it matters less if the trace is about a change of membership
 	if slices.ContainsFunc(steps, func(s Step) bool { return s.changesMembers() }) {
@@ -48,24 +93,18 @@ func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
 	}
 	levels := rank(steps, campaign)
 
-	// Drop the least important steps until the rest fits.
-	var lines []*Line
 	for limit := incidental; limit >= essential; limit-- {
 		lines = mergeNodes(steps, levels, limit)
-		if text := table(lines, []message.CompanyID{company}, width); fits(text) {
-			return text
+		if fits(lines) {
+			break
 		}
 	}
+	return lines
+}
 
-	// If even the essential steps do not fit, keep both ends, because the cause and the outcome matter most.
-	for keep := min(rows, len(lines)) / 2; ; keep-- {
-		ends := slices.Concat(lines[:keep], lines[len(lines)-keep:])
-		text := table(ends, []message.CompanyID{company}, width)
-		text += fmt.Sprintf("(%d main steps in the middle do not fit)\n", len(lines)-2*keep)
-		if fits(text) || keep == 0 {
-			return text
-		}
-	}
+// ends returns the first and the last keep lines, because the cause and the outcome matter most.
+func ends(lines []*Line, keep int) []*Line {
+	return slices.Concat(lines[:keep], lines[len(lines)-keep:])
 }
 
 // weight says how much a step tells of an election, a restart or a change of membership. It is 0 for ordinary work.

@@ -56,6 +56,30 @@ func TestSummaryOfElection(t *testing.T) {
 	}
 }
 
+func TestExcerpt(t *testing.T) {
+	tr := busyElection()
+	e := tr.Excerpt(2, 15)
+	got := table(e.Lines, []message.CompanyID{e.Company}, 80)
+	if want := tr.Summary(2, 80, 16); got != want || !e.Summary || e.Omitted != 0 {
+		t.Errorf("the excerpt %+v is\n%swant the summary\n%s", e, got, want)
+	}
+
+	s := new(script)
+	for i := range uint64(30) {
+		s.send(1000*int64(i), 1, 2, Event{Kind: Append, Term: 3, Index: i + 1, Count: 1, Commit: i})
+	}
+	tr = Build(s.lanes(0, 1, 2), threeOwners)
+	all := tr.Lines()
+	if e := tr.Excerpt(1, len(all)); len(e.Lines) != len(all) || e.Summary || e.Omitted != 0 {
+		t.Errorf("the excerpt of a trace that fits is %+v, want all %d lines", e, len(all))
+	}
+	e = tr.Excerpt(1, 10)
+	hasEnds := e.Lines[0].Text == all[0].Text && e.Lines[9].Text == all[len(all)-1].Text
+	if !hasEnds || e.Summary || e.Omitted != len(all)-10 {
+		t.Errorf("the excerpt of ordinary work is %+v, want the first and the last 5 of %d lines", e, len(all))
+	}
+}
+
 func TestSummaryOfMembershipChange(t *testing.T) {
 	s, learner := new(script), new(message.NodeID(2))
 	for _, c := range []message.CompanyID{1, 2, 3} {
