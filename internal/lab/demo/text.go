@@ -36,12 +36,16 @@ var sizes = []uint64{32, 48, 64, 80, 96, 128, 160, 192, 256, 320, 384, 512, 768}
 
 func randomSize() uint64 { return sizes[rand.N(len(sizes))] }
 
-// text returns the contents of a block, such as "apple v3: Adjacent holes coalesce into one. If the leader…".
+// headingWidth is how much of a block the graph shows. A heading is padded to it, so that the graph shows no part of a word.
+const headingWidth = 16
+
+// text returns the contents of a block: a heading such as "apple v3:", and then sentences.
 func text(subject string, version, size uint64) []byte {
-	b := fmt.Appendf(nil, "%s v%d:", subject, version)
+	heading := fmt.Sprintf("%s v%d:", subject, version)
+	b := fmt.Appendf(nil, "%-*s", headingWidth, heading)
 	for i := version; uint64(len(b)) < size; i++ {
-		b = append(b, ' ')
 		b = append(b, sentences[i%uint64(len(sentences))]...)
+		b = append(b, ' ')
 	}
 	return b[:size]
 }
