@@ -16,7 +16,7 @@ import (
 // MapSource is what a heapmap.Map is built from: a company's extents at one instant.
 type MapSource struct {
 	figures heapmap.Map             // the totals, without the ranges
-	extents *Company                // a partial copy, with only the configuration, the records, their links and their names
+	extents *Company                // from cloneExtents
 	heads   map[message.Addr][]byte // the first bytes of each block, if the heap is small
 }
 
@@ -29,13 +29,18 @@ func (c *Company) MapSource(format int) *MapSource {
 			LargestFree: c.largestAllocation(format),
 			Last:        c.lastOperation,
 		},
-		extents: &Company{
-			cfg:     c.cfg,
-			records: ordered.Clone(c.records),
-			links:   ordered.Clone(c.links),
-			tags:    c.tags.clone(),
-		},
-		heads: c.heads(),
+		extents: c.cloneExtents(),
+		heads:   c.heads(),
+	}
+}
+
+// cloneExtents returns, in constant time, a company that has only c's configuration, records, links and names.
+func (c *Company) cloneExtents() *Company {
+	return &Company{
+		cfg:     c.cfg,
+		records: ordered.Clone(c.records),
+		links:   ordered.Clone(c.links),
+		tags:    c.tags.clone(),
 	}
 }
 

@@ -1,6 +1,7 @@
 package company
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 
@@ -97,4 +98,21 @@ func BenchmarkLayout1e6(b *testing.B) {
 			c.Layout().Space()
 		}
 	})
+}
+
+// The bar of a layout shows a few small blocks, although they share one cell.
+func TestLayoutHasABar(t *testing.T) {
+	c := New(Config{ID: 1, Capacity: 1 << 30})
+	const first = message.PageSize / message.Alignment
+	c.records.ReplaceOrInsert(record{at: first, size: 100, state: message.Allocated})
+	c.records.ReplaceOrInsert(record{at: first + 11, size: 16, state: message.Allocated})
+
+	want := &message.Bar{Start: c.cfg.Base + message.PageSize, Length: 512, Segments: []message.Segment{
+		{Kind: message.SegmentBlock, Length: 112},
+		{Kind: message.SegmentHole, Length: 64, Free: 64},
+		{Kind: message.SegmentBlock, Length: 16},
+	}}
+	if got := c.Layout().Space().Bar; !reflect.DeepEqual(got, want) {
+		t.Errorf("the bar is %+v, want %+v", got, want)
+	}
 }

@@ -46,6 +46,8 @@ func Feature() web.Feature {
 			"picture.Link":         "LinkView",
 			"picture.Event":        "TimelineEvent",
 			"message.Layout":       "MemoryLayout",
+			"message.Bar":          "MemoryBar",
+			"message.Segment":      "MemorySegment",
 		},
 		Gauges: map[string]func() float64{
 			"dmalloc_http_picture_viewers": func() float64 { return float64(p.cluster.open() + p.node.open()) },
