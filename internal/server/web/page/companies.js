@@ -1,7 +1,7 @@
-// Which node owns and leads what: a table of companies and nodes, and how full each company's addresses are.
+// Which node owns and leads what: a table of companies and nodes, and what occupies each company's addresses.
 
-import { attribute, bytes, clock, companyName, count, generation, icon, make, prose, rough, Rows, say, span, svg } from "./dom.js";
-import { mostOnCircle, shades, stripCells } from "./layout.js";
+import { bytes, clock, companyName, count, generation, icon, make, prose, rough, Rows, say, span, svg } from "./dom.js";
+import { mostOnCircle, placeSegments } from "./layout.js";
 
 /** @typedef {import("./state.js").State} State */
 /** @typedef {import("./state.js").Company} Company */
@@ -19,8 +19,18 @@ const meanings = {
   behind: "catching up",
 };
 
-/** The number of cells in a strip until the company's layout is known. */
-const cells = 512;
+/** What the kinds of segments of a bar mean, in the order of the legend. @type {{[kind: string]: string}} */
+const segmentKinds = {
+  block: "block",
+  hole: "hole",
+  unused: "unused",
+  part: "spans companies",
+  tables: "tables",
+  reserved: "reserved",
+};
+
+/** The percentage of a bar that a letter of a label takes, if the bar is as narrow as it gets on a laptop. */
+const letterShare = 1.3;
 
 /**
  * What there is to say about a company: its election, or what is wrong with it.
@@ -126,16 +136,30 @@ function percent(share) {
   return share > 0 && share < 0.01 ? "<1 %" : `${Math.round(share * 100)} %`;
 }
 
-/** How full the companies' addresses are. */
+/**
+ * Describes a segment of a bar, for its tooltip.
+ * @param {import("./state.js").Segment} segment
+ */
+function describeSegment(segment) {
+  if (!segment.run) {
+    return `${segmentKinds[segment.kind] ?? segment.kind}, ${bytes(segment.length)}`;
+  }
+  return `several small ranges, ${bytes(segment.length)}${segment.free ? `, of which ${bytes(segment.free)} in holes` : ""}`;
+}
+
+/** A bar for each company, which shows its blocks and holes to scale. */
 export class AddressSpace {
   words = false;
+  /** @type {WeakMap<Element, string>} the bar that each strip shows, as JSON */
+  drawn = new WeakMap();
 
   /**
    * @param {HTMLElement} home
+   * @param {HTMLElement} legend
    * @param {(address: string) => void} look
    */
-  constructor(home, look) {
-    this.home = home;
+  constructor(home, legend, look) {
+    this.legend = legend;
     this.look = look;
     /** @type {Rows<Company, HTMLDivElement>} */
     this.rows = new Rows(home, (company) => this.create(company), (row, company) => this.draw(row, company));
@@ -143,7 +167,25 @@ export class AddressSpace {
 
   /** @param {State} state */
   show(state) {
-    this.rows.show(state.companies.filter((c) => c.base), (c) => c.id);
+    const companies = state.companies.filter((c) => c.base);
+    this.rows.show(companies, (c) => c.id);
+    this.explain(companies.flatMap((c) => c.space?.bar?.segments ?? []));
+  }
+
+  /**
+   * Fills the legend with what the bars show.
+   * @param {import("./state.js").Segment[]} segments
+   */
+  explain(segments) {
+    const seen = new Set(["block", "hole", "unused", ...segments.map((s) => s.kind)]);
+    const kinds = Object.keys(segmentKinds).filter((kind) => seen.has(kind));
+    const tiny = segments.some((s) => s.tiny);
+    if (this.legend.dataset.shown === `${kinds} ${tiny}`) {
+      return;
+    }
+    this.legend.dataset.shown = `${kinds} ${tiny}`;
+    const entries = kinds.map((kind) => make("span", {}, make("span", { class: `swatch ${kind}` }), ` ${segmentKinds[kind]}`));
+    this.legend.replaceChildren(...entries, tiny ? make("span", {}, "▼ tiny") : "", make("span", {}, "Each bar is to scale, with padding."));
   }
 
   /**
@@ -151,8 +193,9 @@ export class AddressSpace {
    * @returns {HTMLDivElement}
    */
   create(company) {
-    const strip = svg("svg", { class: "strip", preserveAspectRatio: "none", "aria-hidden": "true", click: (event) => this.pick(event, company.id) }, ...[0, 1, 2, 3].map((i) => svg("path", { class: `shade${i}` })));
-    return make("div", { class: "window", "data-company": company.id }, make("b", {}, companyName(company.id)), make("button", { type: "button", class: "base", click: () => this.look(company.base ?? "") }, company.base), strip, make("span", { class: "room" }));
+    const base = make("button", { type: "button", class: "base", click: () => this.look(company.base ?? "") }, company.base);
+    const strip = svg("svg", { class: "strip", "aria-hidden": "true" });
+    return make("div", { class: "window", "data-company": company.id }, make("b", {}, companyName(company.id)), base, make("span", { class: "room" }), strip);
   }
 
   /**
@@ -160,33 +203,62 @@ export class AddressSpace {
    * @param {Company} company
    */
   draw(row, company) {
-    const [, , strip, room] = row.children;
+    const [, , room, strip] = row.children;
     const space = company.space;
-    // Only a leader measures the layout.
+    // There is no bar until a leader has measured the layout, or if that leader is an older node.
+    const bar = company.unknown ? undefined : space?.bar;
+    strip.classList.toggle("unknown", !bar && Boolean(company.unknown || company.used));
+
+    // The row is redrawn for every change of the company. Replacing the segments each time would lose clicks and tooltips.
+    const drawn = JSON.stringify(bar ?? null);
+    if (this.drawn.get(strip) !== drawn) {
+      this.drawn.set(strip, drawn);
+      const placed = bar ? placeSegments(bar) : [];
+      const tiny = placed.filter((p) => p.segment.tiny);
+      strip.replaceChildren(...placed.map((p) => this.segment(p)), ...tiny.map((p) => this.pointer(p)));
+    }
+
+    if (company.unknown) {
+      say(room, "unknown: no owner is reachable");
+      return;
+    }
+    const scale = bar?.segments.length ? `bar of ${bytes(bar.length)}; ` : "";
+    const use = `${bytes(company.used)} used, ${count(company.allocations, "allocation")}`;
     const free = space ? `, largest free ${bytes(space.free)}${company.leader === undefined ? ` as of ${clock(space.at_ms)}` : ""}` : "";
-    // Until somebody has looked where allocations are, the strip tells how much they are.
-    const used = space?.used ?? "9".repeat(company.capacity ? Math.ceil((company.used / company.capacity) * cells) : 0);
-    attribute(strip, "viewBox", `0 0 ${space ? stripCells(space, company.capacity) : cells} 1`);
-    attribute(strip, "data-cell", space ? space.cell : company.capacity / cells);
-    strip.classList.toggle("unknown", Boolean(company.unknown));
-    shades(company.unknown ? "" : used).forEach((d, i) => attribute(strip.children[i], "d", d));
-    say(room, company.unknown ? "unknown: no owner is reachable" : `${company.state === "unavailable" ? "last known: " : ""}${bytes(company.used)} used, ${count(company.allocations, "allocation")}${free}`);
+    say(room, `${company.state === "unavailable" ? "last known: " : ""}${scale}${use}${free}`);
   }
 
   /**
-   * Looks at the address that was clicked.
-   * @param {MouseEvent} event
-   * @param {number} id
+   * Draws a segment. A run is filled from the bottom, to the share of it that is not free.
+   * @param {ReturnType<typeof placeSegments>[number]} placed
    */
-  pick(event, id) {
-    const row = this.rows.rows.get(id);
-    const strip = /** @type {SVGSVGElement} */ (event.currentTarget);
-    const shown = strip.viewBox.baseVal.width;
-    const box = strip.getBoundingClientRect();
-    const cell = Math.min(shown - 1, Math.max(0, Math.floor(((event.clientX - box.left) / box.width) * shown)));
-    const base = row?.item?.base;
-    if (base) {
-      this.look(`0x${(BigInt(base) + BigInt(cell) * BigInt(Math.floor(Number(strip.getAttribute("data-cell"))))).toString(16)}`);
-    }
+  segment(placed) {
+    const { segment, left, width, filled } = placed;
+    const across = { x: `${left}%`, width: `${width}%` };
+    const size = bytes(segment.length);
+    const labeled = !segment.run && width >= size.length * letterShare;
+    return this.clickable(placed, `segment ${segment.kind}${segment.run ? " run" : ""}`,
+      svg("rect", { ...across, class: "whole", height: "100%" }),
+      svg("rect", { ...across, class: "filled", y: `${100 - filled}%`, height: `${filled}%` }),
+      labeled && svg("text", { x: `${left + width / 2}%`, y: "50%" }, size));
+  }
+
+  /**
+   * Points out a tiny segment.
+   * @param {ReturnType<typeof placeSegments>[number]} placed
+   */
+  pointer(placed) {
+    return this.clickable(placed, "pointer", svg("text", { x: `${placed.left + placed.width / 2}%`, y: 0 }, "▼"));
+  }
+
+  /**
+   * Groups what is drawn for a segment. A click on it looks up the segment's address.
+   * @param {ReturnType<typeof placeSegments>[number]} placed
+   * @param {string} classes
+   * @param {...import("./dom.js").Child} children
+   */
+  clickable({ segment, address }, classes, ...children) {
+    const tooltip = svg("title", {}, `${address}: ${describeSegment(segment)}`);
+    return svg("g", { class: classes, click: () => this.look(address) }, tooltip, ...children);
   }
 }

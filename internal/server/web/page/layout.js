@@ -155,35 +155,20 @@ export function path({ from, to, bend }, wave) {
 }
 
 /**
- * The cells of a company's addresses that are equally full, as one path for each of four shades. A cell is one unit wide and
- * the strip one unit high.
- * @param {string} used a digit for each cell
- * @returns {string[]}
+ * Places the segments of a company's bar. left and width are in percent of the bar's width, and filled is the percentage of its
+ * height that stands for occupied bytes.
+ * @param {import("./state.js").Bar} bar
  */
-export function shades(used) {
-  const paths = ["", "", "", ""];
-  for (let i = 0; i < used.length; ) {
-    const shade = level(used[i]);
-    let end = i + 1;
-    while (end < used.length && level(used[end]) === shade) {
-      end++;
-    }
-    if (shade >= 0) {
-      paths[shade] += `M${i} 0h${end - i}v1h${i - end}z`;
-    }
-    i = end;
-  }
-  return paths;
-}
-
-/**
- * The number of cells that a company's strip is divided into. A cell's size is a power of two, so the capacity usually takes
- * fewer cells than the maximum. Fragmentation can place allocations beyond the capacity.
- * @param {{cell: number, used: string}} space
- * @param {number} capacity
- */
-export function stripCells(space, capacity) {
-  return Math.max(1, space.used.length, Math.floor(capacity / space.cell));
+export function placeSegments(bar) {
+  let offset = 0;
+  return bar.segments.map((segment) => {
+    const address = `0x${(BigInt(bar.start) + BigInt(offset)).toString(16)}`;
+    const left = (100 * offset) / bar.length;
+    const width = (100 * segment.length) / bar.length;
+    const filled = 100 - (100 * (segment.free ?? 0)) / segment.length;
+    offset += segment.length;
+    return { segment, address, left, width, filled };
+  });
 }
 
 /** An upper bound for the average width of a character in a node's label. */
@@ -222,14 +207,6 @@ export function wrapLabel(text, letters) {
     }
   }
   return lines;
-}
-
-/**
- * The shade of a digit: -1 for an empty cell, 3 for a full one.
- * @param {string} digit
- */
-function level(digit) {
-  return digit === "0" ? -1 : Math.min(3, Math.floor(Number(digit) / 3));
 }
 
 /** @param {number} n */

@@ -22,7 +22,7 @@ const figure = new Figure(byId("figure"), byId("figure-table"), select);
 const breaker = new Breaker(byId("breaker"), async (method, path, body) => (await ask(token, method, path, body)).json(), select);
 const raft = new RaftPanel(timeline, select, draw, async (method, path, body, key) => (await ask(token, method, path, body, undefined, key)).json().catch(() => null), breaker);
 const matrix = new Matrix(byId("companies"), byId("marks"));
-const space = new AddressSpace(byId("space"), look);
+const space = new AddressSpace(byId("space"), byId("space-legend"), look);
 const dataBrowser = new DataBrowser(byId("data"), (path) => ask(token, "GET", path));
 /** @type {Rows<ClusterEvent, HTMLLIElement>} */
 const events = new Rows(byId("events"), (e) => make("li", {}, make("button", { type: "button", title: "Show the cluster at this moment", click: () => timeline.go(e.at_ms) }, clock(e.at_ms, true)), " ", make("span")), (li, e) => {

@@ -4,7 +4,9 @@
 /** @typedef {"healthy" | "degraded" | "unavailable"} Health */
 /** @typedef {{node: number, mark: string}} Owner */
 /** @typedef {{term: number, asks: number, yes: number[], no: number[], needs: number, pre_vote?: boolean}} Votes */
-/** @typedef {{cell: number, used: string, free: number, at_ms: number, holes: number}} Space */
+/** @typedef {{length: number, kind: string, free?: number, run?: boolean, tiny?: boolean}} Segment */
+/** @typedef {{start: string, length: number, segments: Segment[]}} Bar */
+/** @typedef {{cell: number, used: string, free: number, at_ms: number, holes: number, bar?: Bar}} Space */
 /** @typedef {{a: number, b: number, cut?: boolean, slow_us?: number, loss?: number}} Link */
 /** @typedef {{id: number, kind: string, fault: string, left_ms?: number}} Fault */
 /** @typedef {{id: number, at_ms: number, kind: string, text: string}} Event */

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { bytes, count, generation, rough, span } from "../dom.js";
-import { labelPlace, letterWidth, line, path, place, shades, stripCells, wrapLabel } from "../layout.js";
+import { labelPlace, letterWidth, line, path, place, placeSegments, wrapLabel } from "../layout.js";
 import { single } from "../save.js";
 import { apply, History, kept, summary } from "../state.js";
 import { others } from "../stream.js";
@@ -116,17 +116,15 @@ test("every node has a place of its own, inside the figure", () => {
   }
 });
 
-test("cells that are equally full are one piece", () => {
-  assert.deepEqual(shades("0999012"), ["M5 0h2v1h-2z", "", "", "M1 0h3v1h-3z"]);
-  assert.deepEqual(shades(""), ["", "", "", ""]);
-});
-
-test("a full company fills its strip", () => {
-  const [capacity, cell] = [357_912_576, 1 << 20]; // a third of 1 GiB
-  assert.equal(stripCells({ cell, used: "9".repeat(342) }, capacity), 342);
-  assert.equal(stripCells({ cell, used: "9" }, capacity), 341);
-  assert.equal(stripCells({ cell, used: "90".repeat(200) }, capacity), 400, "fragmented beyond the capacity");
-  assert.equal(stripCells({ cell, used: "" }, 0), 1);
+test("the segments of a bar are to scale, and a run is filled to the share that is not free", () => {
+  const segments = [{ length: 128, kind: "hole", free: 128 }, { length: 16, kind: "block" }, { length: 256, kind: "block", run: true, free: 64 }];
+  const placed = placeSegments({ start: "0x500000001000", length: 512, segments });
+  assert.deepEqual(placed.map(({ address, left, width, filled }) => [address, left, width, filled]), [
+    ["0x500000001000", 0, 25, 0],
+    ["0x500000001080", 25, 3.125, 100],
+    ["0x500000001090", 28.125, 50, 75],
+  ]);
+  assert.deepEqual(placeSegments({ start: "0x0", length: 512, segments: [] }), []);
 });
 
 test("labels stay inside the figure", () => {
