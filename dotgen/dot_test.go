@@ -15,7 +15,7 @@ import (
 )
 
 // token is a word of DOT: a quoted string, an id or a sign.
-var token = regexp.MustCompile(`^(?:"(?:[^"\\\n]|\\[^\n])*"|:w|[A-Za-z_][A-Za-z_0-9]*|-?[0-9.]+|->|[{}\[\];,=])`)
+var token = regexp.MustCompile(`^(?:"(?:[^"\\\n]|\\[^\n])*"|:w|[A-Za-z_][A-Za-z_0-9]*|-?[0-9.]+|->|[{}\[\];,=+])`)
 
 // word returns the next DOT token, or "" if there is none. Text in angle brackets must be well-formed XML.
 func word(text string) string {

@@ -75,10 +75,10 @@ func TestPreview(t *testing.T) {
 		"hello world\x00\x00\x00\x00\x00": `"hello world"`,
 		"0123456789abcdef":                `"0123456789abcdef"…`,
 		"日本語のテキスト"[:16]:                   `"日本語のテ"…`,
-		"*" + strings.Repeat("\x00", 15):  "2a 00 00 00 00 00 00 00",
-		strings.Repeat("\x00", 16):        "00 00 00 00 00 00 00 00",
-		"\x1b[31mred, no escape"[:16]:     "1b 5b 33 31 6d 72 65 64",
-		"\xff":                            "ff",
+		"*" + strings.Repeat("\x00", 15):  "2a 00…",
+		strings.Repeat("\x00", 16):        "",
+		"\x1b[31mred, no escape"[:16]:     "1b 5b 33 31 6d 72…",
+		"\xff":                            "ff…",
 	} {
 		if got := preview([]byte(head), 100); got != want {
 			t.Errorf("preview(%q) = %s, want %s", head, got, want)

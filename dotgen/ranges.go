@@ -2,271 +2,276 @@ package dotgen
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
-	"github.com/emicklei/dot"
-
 	"dmalloc/internal/core/observe/health"
-	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/message"
 )
 
-// cellStyle is a size in which ranges are drawn. A range takes one or more columns of a line.
-type cellStyle struct {
-	columns  int // per line
-	letters  int // per column
-	height   int // of a line, in points
-	font     int
-	detailed bool // it has space for the address and the first bytes
-}
-
-// The styles, from the most detailed to the most compact. In boxes, each range is a graph node. In the others, it is a table cell.
-var (
-	boxes         = cellStyle{columns: 6, letters: 23, height: 66 + gap, font: 12, detailed: true}
-	wideCells     = cellStyle{columns: 4, letters: 44, height: 28, font: 10, detailed: true}
-	wideThinCells = cellStyle{columns: 3, letters: 66, height: 15, font: 9, detailed: true}
-	cells         = cellStyle{columns: 19, letters: 10, height: 28, font: 9}
-	thinCells     = cellStyle{columns: 19, letters: 10, height: 15, font: 9}
+const (
+	narrowestSegment = 3  // in points; what is narrower on a bar is tiny
+	maxGrowth        = 44 // how much of a row's spare height its bars may take, and its funnels too
+	emptyBarHeight   = 22
+	lineFunnel       = "#999999"
+	lineDark         = "#444444"
 )
 
-// heapDrawing is an allocations graph in progress.
-type heapDrawing struct {
-	*sheet
-	style      cellStyle
-	barHeight  int
-	beside     bool // the ranges are beside the bars
-	ids        idSet
-	nodeStates map[message.NodeID]string
-	spans      map[message.Addr][]message.Block // the blocks of the allocations that span companies
+// barScale maps the addresses of a bar to positions on the sheet.
+type barScale struct {
+	*message.Bar
+	left, width float64
 }
 
-// spansOf returns the blocks of each allocation that spans companies, by the allocation's address.
-func spansOf(sections []section) map[message.Addr][]message.Block {
-	spans := map[message.Addr][]message.Block{}
-	for _, s := range sections {
-		for _, r := range s.ranges {
-			if len(r.Parts) > 0 {
-				spans[r.Address] = r.Parts
+// edge returns the horizontal extent of a range of addresses, at y.
+func (b barScale) edge(from, to message.Addr, y int) edge {
+	x := func(a message.Addr) float64 { return b.left + b.width*min(float64(a-b.Start)/float64(b.Length), 1) }
+	return edge{left: x(from), right: x(to), y: float64(y)}
+}
+
+// row draws a row of sections at y. They are drawn line by line, because the sheet is.
+func (d *heapDrawing) row(row sectionRow, y int) {
+	left := func(column int) int { return column * (row.width + columnGap) }
+	spare := row.height - d.rowHeight(row.width, row.lines())
+
+	d.line(y, headingHeightFor(row.width))
+	for i, s := range row.sections {
+		d.heading(s, left(i), y, row.width)
+	}
+	y += headingHeightFor(row.width) + grid
+
+	// The bars and each line of funnels grow alike, and half as much stays blank.
+	growth := min(snap(2*spare/(2*row.lines()+3)), maxGrowth)
+	barHeight := d.style.bar + growth
+	if row.lines() == 0 { // an empty company has an empty bar, if there is space for one
+		barHeight = min(spare-grid, emptyBarHeight)
+	}
+	for i, s := range row.sections {
+		if s.Map != nil && barHeight >= trackHeight {
+			d.track(left(i), y, row.width, barHeight)
+		}
+	}
+
+	funnel := d.style.funnel + growth
+	for n := range row.lines() {
+		d.line(y+barHeight+funnel, d.boxHeight)
+		for i, s := range row.sections {
+			if n >= len(s.lines) {
+				continue
 			}
+			line := s.lines[n]
+			scale := barScale{Bar: &s.bar, left: float64(left(i)), width: float64(row.width)}
+			d.funnels(s, scale, line, y+barHeight, funnel)
+			if n == 0 {
+				d.segments(s, scale, s.bar.Start, s.bar.Start+message.Addr(s.bar.Length), y, barHeight)
+				d.pointOutTiny(scale, y)
+			} else {
+				// A further line of boxes is too far from the bar. It gets a thin copy that shows only its own part.
+				d.track(left(i), y, row.width, barHeight)
+				d.segments(s, scale, line[0].Address, line[len(line)-1].End(), y, barHeight)
+			}
+			d.boxes(s, line, left(i))
 		}
-	}
-	return spans
-}
 
-// fit chooses the largest style in which all ranges fit into a height. If there is none, it merges ranges. Every company
-// gets at least one line.
-func (d *heapDrawing) fit(sections []section, height int) {
-	blocks := 0
-	for _, s := range sections {
-		if s.Map != nil {
-			blocks += int(s.Allocations)
-		}
-	}
-	needs := make([]int, len(sections)) // the lines that each section takes in the current style
-	// heightWith returns the total height of the ranges if no section may have more than maxLines lines.
-	heightWith := func(maxLines int) (sum int) {
-		for _, n := range needs {
-			sum += min(n, maxLines) * d.style.height
-		}
-		return sum
-	}
-
-	for _, style := range []cellStyle{boxes, wideCells, wideThinCells, cells, thinCells} {
-		d.style = style
-		for i, s := range sections {
-			needs[i] = len(d.wrap(s.ranges))
-		}
-		tooManyForDetails := style.detailed && blocks > heapmap.SmallHeap
-		// No section has more lines than heapmap.MaxRanges, so that limit yields the full height.
-		if heightWith(heapmap.MaxRanges) <= height && !tooManyForDetails {
-			return
-		}
-	}
-
-	// Not even the smallest style fits. Find how many lines a section may have, and merge the ranges of those that have more.
-	maxLines := 1
-	for heightWith(maxLines+1) <= height {
-		maxLines++
-	}
-	for i := range sections {
-		s := &sections[i]
-		for len(d.wrap(s.ranges)) > maxLines {
-			// Merged ranges have longer labels, so the right number is unknown. Remove at least a tenth, and try again.
-			target := min(len(s.ranges)*9/10, maxLines*d.style.columns)
-			s.ranges = heapmap.Merge(s.ranges, target)
-		}
+		y += barHeight + funnel + d.boxHeight + grid
+		barHeight = trackHeight + snap(growth/4)
+		funnel = d.style.funnel + growth - snap(growth/4)
 	}
 }
 
-// columns returns how many columns a range takes. That is an estimate of its label's length: a size alone takes one column, a
-// size with a name or a kind takes two, and the list of contents of a mixed merged range takes four.
-func (d *heapDrawing) columns(r *heapmap.Range) int {
+// track paints an empty bar.
+func (d *heapDrawing) track(x, y, width, height int) {
+	top := edge{left: float64(x), right: float64(x + width), y: float64(y)}
+	d.paint(rectangle(top, float64(height), fillPale, lineGrey))
+}
+
+// segments paints the part of a bar between two addresses.
+func (d *heapDrawing) segments(s *section, scale barScale, from, to message.Addr, y, height int) {
+	end := s.bar.Start
+	for _, segment := range s.bar.Segments {
+		start := end
+		end += message.Addr(segment.Length)
+		if end <= from || start >= to || segment.Kind == message.SegmentUnknown {
+			continue
+		}
+
+		top := scale.edge(max(start, from), min(end, to), y)
+		fill := s.fill(segment.Kind)
+		if !segment.Run {
+			d.paint(rectangle(top, float64(height), fill, lineDark))
+			continue
+		}
+		// A run is filled from the bottom, to the share of it that is not free. An outline would hide a narrow one.
+		blank := float64(height) * float64(segment.Free) / float64(segment.Length)
+		if blank > 0 {
+			d.paint(rectangle(top, blank, white, white))
+		}
+		top.y += blank
+		d.paint(rectangle(top, float64(height)-blank, fill, fill))
+	}
+
+	if slices.ContainsFunc(s.bar.Segments, func(segment message.Segment) bool { return segment.Run }) {
+		d.paint(rectangle(scale.edge(from, min(to, end), y), float64(height), "transparent", lineDark))
+	}
+}
+
+// pointOutTiny marks the tiny segments of the bar at y with a triangle, which reaches into the bar from above.
+func (d *heapDrawing) pointOutTiny(scale barScale, y int) {
+	const halfWidth, height = 4, 7
+	start := scale.Start
+	for _, segment := range scale.Segments {
+		end := start + message.Addr(segment.Length)
+		if segment.Tiny {
+			e := scale.edge(start, end, y)
+			x := (e.left + e.right) / 2
+			top := edge{left: x - halfWidth, right: x + halfWidth, y: e.y - grid}
+			d.paint(shape{top: top, bottom: edge{left: x, right: x, y: top.y + height}, fill: "black", outline: "black"})
+		}
+		start = end
+	}
+}
+
+// funnels joins each box of a line to its part of the bar, which ends at y.
+func (d *heapDrawing) funnels(s *section, scale barScale, line []rangeBox, y, height int) {
+	// The flat funnels of a long line would blur into each other, so the line gets one funnel as a whole.
+	if len(s.lines) > 1 && height < len(line) {
+		top := scale.edge(line[0].Address, line[len(line)-1].End(), y)
+		bottom := edge{left: scale.left, right: scale.left + float64(lineWidth(line, 0)), y: float64(y + height)}
+		d.paint(shape{top: top, bottom: bottom, fill: fillPale, outline: lineFunnel})
+		return
+	}
+
+	var marked []shape // painted last, so that their neighbors do not cover their outlines
+	x := scale.left
+	for i := range line {
+		b := &line[i]
+		funnel := shape{
+			top:     scale.edge(b.Address, b.End(), y),
+			bottom:  edge{left: x, right: x + float64(b.width-d.boxGap()), y: float64(y + height)},
+			fill:    tint(s.boxFill(b), funnelOpacity),
+			outline: lineFunnel,
+		}
+		x += float64(b.width)
+		switch {
+		case b.label.kind == "top": // its funnel would only add lines
+		case s.changed(b.Range):
+			funnel.outline = inkBlue
+			marked = append(marked, funnel)
+		default:
+			d.paint(funnel)
+		}
+	}
+	for _, funnel := range marked {
+		d.paint(funnel)
+	}
+}
+
+// A box and its funnel have a paler shade of their segment's colour, so that the bar stands out. These are their opacities.
+const (
+	boxOpacity    = "99"
+	funnelOpacity = "55"
+)
+
+// tint gives a fill an opacity, in hexadecimal.
+func tint(fill, opacity string) string {
+	if fill == white {
+		return white
+	}
+	return fill + opacity
+}
+
+// fill returns the colour of a kind of range in the section.
+func (s *section) fill(kind message.SegmentKind) string {
 	switch {
-	case d.style.detailed:
-		return 1
-	case r.IsBlock() && r.Name == "" && r.Home == 0 && r.State == message.Allocated:
-		return 1
-	case r.IsHole() && (d.style == cells || r.Length < 1000):
-		return 1
-	case r.IsBlock() || r.IsHole() || r.IsArena() || r.IsReserved():
-		return 2
-	case r.Holes == 0 && r.ArenaBytes == 0 && r.Blocks < 1000: // merged from blocks only
-		return 2
+	case kind == message.SegmentHole:
+		return white
+	case s.company.State == health.Unavailable:
+		return fillRed
+	case kind == message.SegmentPart:
+		return fillSpan
+	case kind == message.SegmentTables:
+		return fillTable
+	case kind == message.SegmentReserved:
+		return fillReserved
 	}
-	return 4
+	return fillBlock
 }
 
-// wrap divides ranges into lines.
-func (d *heapDrawing) wrap(ranges []heapmap.Range) [][]heapmap.Range {
-	lines := make([][]heapmap.Range, 0, len(ranges)/d.style.columns+1)
-	for len(ranges) > 0 {
-		n := 0
-		free := d.style.columns
-		for n < len(ranges) && d.columns(&ranges[n]) <= free {
-			free -= d.columns(&ranges[n])
-			n++
+func (s *section) boxFill(b *rangeBox) string {
+	if b.label.kind == "top" {
+		return fillPale
+	}
+	return s.fill(b.Kind())
+}
+
+// boxGap returns the distance between two boxes: graph nodes cannot touch, but cells do.
+func (d *heapDrawing) boxGap() int {
+	if d.style.detail == fullDetail {
+		return grid
+	}
+	return 0
+}
+
+// boxes draws a line of boxes from x. In full detail, each is a graph node. Otherwise they are the cells of one node, because xdot
+// is slow to load hundreds of nodes.
+func (d *heapDrawing) boxes(s *section, line []rangeBox, x int) {
+	for _, b := range line {
+		for i := range b.text { // only a label that is wider than its section is cut
+			b.text[i] = fit(b.text[i], lettersIn(b.width-boxPadding, d.style.font))
 		}
-		lines = append(lines, ranges[:n])
-		ranges = ranges[n:]
-	}
-	return lines
-}
-
-// section draws a company. Each box is a graph node. Cells share the node of their bar, because xdot is slow to load hundreds
-// of nodes.
-func (d *heapDrawing) section(s *section) {
-	var cellLines, boxLines [][]heapmap.Range
-	if d.style == boxes {
-		boxLines = d.wrap(s.ranges)
-	} else if !d.beside {
-		cellLines = d.wrap(s.ranges)
 	}
 
-	height := d.barHeight + len(cellLines)*d.style.height
-	d.addTable("company_"+s.company.ID.String(), height, d.style.font, func(t *table) {
+	if d.style.detail == fullDetail {
+		for i := range line {
+			d.node(s, &line[i], x)
+			x += line[i].width
+		}
+		return
+	}
+
+	d.addTable(x, lineWidth(line, 0), fmt.Sprintf("fontsize=%d", d.style.font), func(t *table) {
 		t.row(func() {
-			d.bar(t, s)
-			if d.beside {
-				d.cells(t, s, s.ranges)
+			for i := range line {
+				d.cell(t, s, &line[i])
 			}
 		})
-		for _, line := range cellLines {
-			t.row(func() { d.cells(t, s, line) })
-		}
-	})
-
-	for _, line := range boxLines {
-		const shared = true // the line has several nodes
-		d.newLine(boxes.height-gap, shared)
-		for i := range line {
-			d.box(s, &line[i], 1)
-		}
-		// Fill the rest of a short line with the free space after the last range.
-		if top, ok := s.top(); ok && len(line) < boxes.columns {
-			d.box(s, &top, boxes.columns-len(line))
-		}
-	}
-}
-
-// cells draws one line of cells.
-func (d *heapDrawing) cells(t *table, s *section, line []heapmap.Range) {
-	t.nested(func() {
-		free := d.style.columns
-		for i := range line {
-			d.cell(t, s, &line[i], d.columns(&line[i]))
-			free -= d.columns(&line[i])
-		}
-		// Fill the rest of the company's last line with the free space after its ranges, and that of other lines with a blank.
-		if top, ok := s.top(); ok && free > 0 && top.Address == line[len(line)-1].End() {
-			d.cell(t, s, &top, free)
-		} else if free > 0 { // or Graphviz would stretch the cells
-			t.cell(fmt.Sprintf(`WIDTH="%d"`, free*sheetWidth/d.style.columns), "")
-		}
 	})
 }
 
-// box draws a range as a graph node that is the given number of columns wide.
-func (d *heapDrawing) box(s *section, r *heapmap.Range, columns int) {
-	l := d.labelOf(s, r)
-	lines := append([]string{l.address.String()}, l.details(r)...)
-	for i := range lines {
-		lines[i] = cut(lines[i], boxes.letters)
+// node draws a box as a graph node.
+func (d *heapDrawing) node(s *section, b *rangeBox, x int) {
+	look := `style=filled,color="` + lineDark + `"`
+	switch {
+	case b.label.kind == "top":
+		look = `style=filled,color="` + lineGrey + `",fontcolor="` + inkGrey + `"`
+	case b.IsHole():
+		look = `style="filled,dashed",color="` + lineDark + `"`
+	}
+	if s.changed(b.Range) {
+		look += `,penwidth=3,color="` + inkBlue + `"`
+	}
+	if b.Name != "" {
+		look += ",tooltip=" + string(tooltip(b.Name))
 	}
 
-	width := (sheetWidth+gap)/boxes.columns*columns - gap
-	n := d.add(d.ids.id(l.id()))
-	n = fixSize(n, width, boxes.height-gap)
-	n.Attr("label", quote(lines...))
-	n.Attr("fontsize", boxes.font)
-	n.Attr("fillcolor", l.fill)
-	n.Attr("style", "filled")
-	if r.Name != "" {
-		n.Attr("tooltip", quote(r.Name))
-	}
-	if r.IsHole() {
-		n.Attr("style", "filled,dashed")
-	}
-	if s.changed(r) {
-		n.Attr("penwidth", 3).Attr("color", inkBlue)
-	}
+	const format = `id="%s",label=%s,fontsize=%d,fillcolor="%s",%s`
+	attributes := fmt.Sprintf(format, d.ids.id(b.label.id()), quote(b.text...), d.style.font, tint(s.boxFill(b), boxOpacity), look)
+	d.add(x, b.width-grid, attributes)
 }
 
-// cell draws a range as a table cell that is the given number of columns wide.
-func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range, columns int) {
-	l := d.labelOf(s, r)
-	letters := columns * d.style.letters
-	whole := strings.TrimSpace(l.what + " " + l.size)
-	var text string
-	switch {
-	case d.style == wideCells && r.Head != nil:
-		text = plain(cut(l.address.String()+" "+whole, letters)) + "<BR/>" + plain(preview(r.Head, r.BlockBytes))
-	case d.style == wideThinCells && r.Head != nil:
-		text = plain(cut(l.address.String()+" "+whole, letters-boxes.letters-2) + ": " + preview(r.Head, r.BlockBytes))
-	case d.style.detailed:
-		text = plain(cut(l.address.String()+" "+whole, letters))
-	case d.style == thinCells || l.size == "":
-		text = plain(cut(whole, letters))
-	case l.what == "": // a block without a name: its size, above its offset in the company's window
-		text = fmt.Sprintf(`%s<BR/><FONT COLOR="#444444">+%x</FONT>`, l.size, uint64(r.Address-s.company.ID.Base()))
-	default:
-		text = plain(cut(l.what, letters)) + "<BR/>" + plain(cut(l.size, letters))
-	}
-
-	border := `BORDER="1" COLOR="white"`
-	switch {
-	case s.changed(r):
+// cell draws a box as a table cell.
+func (d *heapDrawing) cell(t *table, s *section, b *rangeBox) {
+	// A hole is not dashed: a cell with that style crashes `dot -Txdot` in Graphviz 2.43.
+	border := `BORDER="1" COLOR="` + lineFunnel + `"`
+	if s.changed(b.Range) {
 		border = `BORDER="2" COLOR="` + inkBlue + `"`
-	case r.IsHole(): // not dashed: a cell with that style crashes `dot -Txdot` in Graphviz 2.43
-		border = `BORDER="1" COLOR="` + inkGrey + `"`
 	}
 
-	width := columns * sheetWidth / d.style.columns
+	lines := make([]string, len(b.text))
+	for i, line := range b.text {
+		lines[i] = plain(line)
+	}
 	attributes := fmt.Sprintf(`id="%s" TITLE="%s: %s" HREF="#" BGCOLOR="%s" WIDTH="%d" HEIGHT="%d" %s`,
-		l.id(), l.address, hint(whole), l.fill, width, d.style.height, border)
-	t.cell(attributes, text)
-}
-
-// labelOf describes a range of a company.
-func (d *heapDrawing) labelOf(s *section, r *heapmap.Range) label {
-	l := describe(r, s.company.ID, d.spans[r.Home])
-	if s.company.State == health.Unavailable && !r.IsHole() {
-		l.fill = fillRed
-	}
-	return l
-}
-
-// linkSpans draws arrows between the boxes of each allocation that spans companies.
-func (d *heapDrawing) linkSpans() {
-	for _, home := range slices.Sorted(maps.Keys(d.spans)) {
-		from, drawn := d.g.FindNodeById("block_" + home.String())
-		for _, b := range d.spans[home][1:] {
-			if to, ok := d.g.FindNodeById("block_" + b.Address.String()); ok && drawn {
-				// The arrow must not affect the layout, hence no constraint and no weight.
-				d.g.Edge(from, to).Attr("constraint", dot.Literal("false")).Attr("weight", 0).Attr("color", inkBlue)
-				from = to
-			}
-		}
-	}
+		b.label.id(), b.label.address, hint(b.label.summary()), tint(s.boxFill(b), boxOpacity), b.width, d.boxHeight, border)
+	t.cell(attributes, strings.Join(lines, "<BR/>"))
 }

@@ -105,6 +105,9 @@ func screens() map[string]string {
 			rows := filled(&s, allocations)
 			out[fmt.Sprintf("heap-%d-%d", nodes, allocations)] = DrawHeap(Heap{State: s, Maps: rows, Names: []message.Name{{Name: "config", Address: message.HeapBase + 4096}}})
 		}
+		for _, blocks := range []int{30, 300, 3000} {
+			out[fmt.Sprintf("heap-%d-%d-holes", nodes, blocks)] = DrawHeap(afterFrees(nodes, blocks, broken))
+		}
 		s := cluster(nodes, broken)
 		if nodes > 1 {
 			s.Links = []picture.Link{{A: 0, B: 1, Cut: true}, {A: 1, B: 4, SlowUS: 50_000}, {A: 2, B: 4, Loss: 0.1}}

@@ -10,21 +10,25 @@ import (
 // Colours and symbols for tables. An ink is a colour of text or lines, a fill is a background, and a sign is a symbol in a cell.
 // The fills remain distinct in print, and each comes with a word or a symbol.
 const (
-	inkRed    = "#b3261e"
-	inkGrey   = "#666666"
-	inkBlue   = "#1a4fd6"
-	fillTable = "#bfe4f2"
-	fillRed   = "#f9cdc9"
-	fillPale  = "#eeeeee"
-	fillLead  = "#2f7d53"
-	fillOwn   = "#bfe3c9"
-	fillSpan  = "#c6cdf0"
-	fillWarn  = "#ffe08a"
-	fillGone  = "#dddddd"
-	lineGrey  = "#cccccc"
-	signLead  = "★"
-	signOwns  = "•"
-	signAway  = "✕"
+	inkRed       = "#b3261e"
+	inkGrey      = "#666666"
+	inkBlue      = "#1a4fd6"
+	fillTable    = "#bfe4f2"
+	fillRed      = "#f9cdc9"
+	fillPale     = "#eeeeee"
+	fillLead     = "#2f7d53"
+	fillOwn      = "#bfe3c9"
+	fillSpan     = "#d8c3f0"
+	fillWarn     = "#ffe08a"
+	fillGone     = "#dddddd"
+	fillBlock    = "#a5d9b4"
+	fillReserved = "#e6d3b3"
+	fillHealthy  = "#d3d9e2"
+	lineGrey     = "#cccccc"
+	signLead     = "★"
+	signOwns     = "•"
+	signAway     = "✕"
+	signTiny     = "▼"
 )
 
 // table builds a Graphviz HTML-like table. Its methods write attributes and content verbatim, so callers must escape text.
@@ -58,6 +62,12 @@ func attr(name, value string) string { return name + `="` + hint(value) + `" ` }
 func bold(s string) string { return tagged("B", s) }
 
 func coloured(colour, s string) string { return tagged(`FONT COLOR="`+colour+`"`, s) }
+
+func sized(points int, s string) string {
+	return tagged(`FONT POINT-SIZE="`+strconv.Itoa(points)+`"`, s)
+}
+
+func small(colour, s string) string { return tagged(`FONT POINT-SIZE="8" COLOR="`+colour+`"`, s) }
 
 // tagged wraps content in a tag. It omits the tag for empty content, which Graphviz would reject.
 func tagged(tag, content string) string {

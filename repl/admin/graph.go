@@ -31,7 +31,8 @@ func graphVerb() repl.Verb {
 			"has the others too. To write a file that is named like a graph, write ./cluster. With --follow, the " +
 			"shell rewrites the file in the background after every change, until the shell exits or you run `graph` on " +
 			"the same FILE without --follow. The allocations graph shows the blocks of each company in address order, " +
-			"the free ranges (holes) between them, and the space of tables and documents. With up to 30 allocations, " +
+			"the free ranges (holes) between them, and the space of tables and documents: as a bar that is to scale, " +
+			"and as labeled boxes below it. With up to 30 allocations, " +
 			"it also shows their first bytes. Each block has an ID such as block_0x500000001000.",
 		Examples: []string{
 			"graph",
