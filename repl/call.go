@@ -93,8 +93,16 @@ func (s *Shell) CostOf(c *Call, describe func(health.Report) string) string {
 // a console of its own, so calls may run concurrently.
 func (s *Shell) RunCaptured(ctx context.Context, line string) (output string, ok bool) {
 	var out, errs bytes.Buffer
+	inner := s.capturingCopy(newConsole(&out, &errs, nil, nil))
+	inner.runLine(ctx, line)
+	inner.Console.Flush()
+	return out.String() + errs.String(), !inner.failed
+}
+
+// capturingCopy returns a copy of the shell that prints tables to con, and has no user.
+func (s *Shell) capturingCopy(con *Console) *Shell {
 	inner := *s
-	inner.Console = newConsole(&out, &errs, nil, nil)
+	inner.Console = con
 	inner.history = &history.History{}
 	inner.interrupts = nil
 	inner.Ask = nil
@@ -103,10 +111,7 @@ func (s *Shell) RunCaptured(ctx context.Context, line string) (output string, ok
 	inner.Tracing = false
 	inner.terminalSettings = defaultTerminalSettings()
 	inner.aliases = nil // the program wrote the line, so the user's aliases must not change its meaning
-
-	inner.runLine(ctx, line)
-	inner.Console.Flush()
-	return out.String() + errs.String(), !inner.failed
+	return &inner
 }
 
 // Interactive reports whether a user at a terminal can interrupt the command.

@@ -26,6 +26,7 @@ type Console struct {
 	written  bool // something has been written to out
 	reserved bool // out is reserved for a file, such as a snapshot or an export, so results go to err (binary_output.go)
 
+	nested        bool // it collects the output for another command, which shows the progress (Shell.RunNested)
 	outIsTerminal bool
 	errIsTerminal bool       // err is a terminal that can redraw a line
 	Width         func() int // columns of the terminal, or 0 if out is not one

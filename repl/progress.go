@@ -35,7 +35,7 @@ func newProgress(con *Console, v *Verb, cancelable bool) *Progress {
 	if cancelable {
 		m.hint = " (Ctrl-C cancels)"
 	}
-	if con.errIsTerminal || v.Long {
+	if con.errIsTerminal || (v.Long && !con.nested) {
 		m.wait.Go(m.run)
 	}
 	return m

@@ -53,6 +53,8 @@ type Shell struct {
 	state        *sync.Map // of the features, by type; see StateOf
 	exiting      bool      // `exit` has run
 
+	otherRows int // of the screen, which the command that called RunNested needs for itself
+
 	groups *group.Runner // sends the requests of consecutive script lines together; nil if every line is sent alone
 	line   int           // the line of the script that is running; 0 at a terminal and with -c
 

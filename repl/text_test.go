@@ -99,7 +99,7 @@ func TestCompletion(t *testing.T) {
 	f.Allocs[0x500000001000] = make([]byte, 10)
 	c := &completer{cache: newNameCache(t.Context(), populatedCluster{f})}
 	for line, want := range map[string]string{
-		"":                   "h |t |m |f |w |r |d |cas |add |who |name |snap |kv |ns |doc |begin |commit |abort |lock |unlock |locks |again |lease |release |leases |sync |map |unmap |maps |page |hot |reg |job |kill |revive |pause |resume |nodes |memory |status |top |companies |lead |graph |sql |log |trace |sysdump |stats |node |replicas |recover |upgrade |leaders |raft |partition |slow |drop |disk |clock |lie |corrupt |faults |heal |drill |monkey |demo |verify |receipt |keys |alias |unalias |set |history |watch |on |clear |sleep |echo |exit ",
+		"":                   "h |t |m |f |w |r |d |cas |add |who |name |snap |kv |ns |doc |begin |commit |abort |lock |unlock |locks |again |lease |release |leases |sync |map |unmap |maps |page |hot |reg |job |kill |revive |pause |resume |nodes |memory |status |top |companies |lead |graph |sql |log |trace |sysdump |stats |node |replicas |recover |upgrade |leaders |raft |lesson |partition |slow |drop |disk |clock |lie |corrupt |faults |heal |drill |monkey |demo |verify |receipt |keys |alias |unalias |set |history |watch |on |clear |sleep |echo |exit ",
 		"re":                 "lease |g |vive |sume |plicas |cover |ceipt ",
 		"lease 0x":           "500000001000 ",
 		"lease _ ":           "r |w ",

@@ -81,7 +81,7 @@ func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Res
 		if !failed {
 			quiet = s.quietPeriod(cmd, t)
 		}
-		if quiet > time.Second {
+		if quiet > time.Second && !s.Console.nested {
 			s.Console.Say(format.Gray, "tracing the effects until the cluster is quiet; Ctrl-C ends the trace")
 		}
 		result := t.Finish(ctx, quiet)
@@ -189,7 +189,7 @@ func (s *Shell) summarize(t *trace.Trace, r Result) (summary string, notes []str
 
 	below := strings.Join(notes, "\n") + "\n" + r.Text + r.Note
 	below = tty.Fold(strings.TrimSpace(below)+"\n", width)
-	freeRows := height - promptRows - strings.Count(below, "\n")
+	freeRows := height - promptRows - s.otherRows - strings.Count(below, "\n")
 	summary = t.Summary(t.Focus, width, max(minRows, freeRows))
 	if summary == "" {
 		return "", traceNotes(t)

@@ -561,7 +561,7 @@ func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, exis
 		heartbeat := time.Duration(s.Heartbeat*s.Tick) * time.Millisecond
 		tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v",
 			heartbeat, s.ElectionTimeout(), 2*s.ElectionTimeout())
-		tell("type `h lessons` for guided lessons on Raft")
+		tell("type `lesson 1` to start the guided lessons on Raft; `lesson` lists them")
 	}
 
 	replicas := currentDirectory(ctx, c.heap).Registers.Replicas

@@ -16,64 +16,228 @@ import (
 
 	"github.com/creack/pty"
 
+	"dmalloc/docs"
+	"dmalloc/internal/core/lesson"
 	"dmalloc/internal/testing/manual"
 )
 
-// lessonSessions returns the console blocks of the two clusters that the lessons start.
-func lessonSessions(t *testing.T) (timed, stepped []manual.Block) {
-	all := manual.ByPage(manual.OfKind(t, "../..", "console"))[lessonsPage]
-	first := slices.IndexFunc(all, func(b manual.Block) bool { return strings.Contains(b.Text(), "raft hold") })
-	return all[:first], all[first:]
+// The lessons, by number.
+const (
+	splitVote    = 6
+	figure8      = 7
+	membership   = 8
+	sharedMemory = 9
+)
+
+// student takes lessons at a terminal of 80x24. The tests mostly wait for elections, so they take little processor time.
+type student struct {
+	*shellTerminal
+	course   lesson.Course
+	programs map[string]*python // in the other terminals; nil until a lesson needs them
 }
 
-// The lessons work line by line at a terminal, in one cluster, and each step prints what the page shows. The test mostly waits for
-// elections, so it takes little processor time.
-func TestLessons(t *testing.T) {
+func newStudent(t *testing.T) *student {
 	t.Parallel()
+	course, err := lesson.Parse(docs.Lessons)
+	if err != nil {
+		t.Fatal(err)
+	}
 	term := openTerminal(t, startArguments(t, lessonsPage))
 	term.requireFixedOwners()
-	var programs map[string]*python
-	timed, _ := lessonSessions(t)
-	for _, b := range timed {
-		for _, e := range exchanges(b) {
-			want := strings.Join(e.output, "\n")
-			run := func() string { return term.step(e.command, strings.Contains(want, "error: ")) }
-			if strings.HasSuffix(e.prompt, ">>> ") {
-				if programs == nil {
-					programs = startLessonPrograms(t, term)
-				}
-				run = func() string { return programs[e.prompt[:1]].run(e.command) }
-			}
-			got := run()
-			// A reader is slower than the followers and their snapshots, so a command that only looks may be repeated.
-			for try := 0; try < 100 && onlyLooks.MatchString(e.command) && !outputMatches(maskLogs(got), maskLogs(want)); try++ {
-				time.Sleep(200 * time.Millisecond)
-				got = run()
-			}
-			if !outputMatches(maskLogs(got), maskLogs(want)) {
-				t.Fatalf("%s: `%s` prints\n%s\nbut the page shows\n%s", b, e.command, got, want)
-			}
+	if err := pty.Setsize(term.tty, &pty.Winsize{Rows: 24, Cols: 80}); err != nil {
+		t.Fatal(err)
+	}
+	term.step("set timeout 20s", false) // longer than an election, but the commands that must fail may wait for all of it
+	return &student{shellTerminal: term, course: course}
+}
+
+// take plays a whole lesson through the command `lesson`.
+func (s *student) take(number int) {
+	s.expectStep(fmt.Sprint("lesson ", number), number, 1)
+	s.continueTo(number, 2, len(s.course.Lessons[number-1].Steps))
+	if got, want := s.step("lesson next", false), fmt.Sprint("End of lesson ", number); !strings.HasPrefix(got, want) {
+		s.t.Fatalf("after the last step, `lesson next` prints %q, want %q", got, want)
+	}
+}
+
+// continueTo takes the steps from first to last, in none of which the shell may have to restore the cluster.
+func (s *student) continueTo(number, first, last int) {
+	for step := first; step <= last; step++ {
+		if restored := s.expectStep("lesson next", number, step); restored {
+			s.t.Errorf("lesson %d restored the cluster before step %d, although the student had not changed it", number, step)
 		}
 	}
 }
 
-// The lessons that step through Raft need no second attempt at any command, and each line's output fits a terminal of 80x24.
-func TestLessonsWithSteps(t *testing.T) {
-	t.Parallel()
-	term := openTerminal(t, startArguments(t, lessonsPage))
-	if err := pty.Setsize(term.tty, &pty.Winsize{Rows: 24, Cols: 80}); err != nil {
-		t.Fatal(err)
+// expectStep types a line, which must show the given step on one screen, with the text and the output that the page has. It
+// then does the step's tasks. It reports whether the shell said that it restored the cluster first.
+func (s *student) expectStep(line string, number, position int) (restored bool) {
+	s.t.Helper()
+	l := s.course.Lessons[number-1]
+	step := l.Steps[position-1]
+	output := s.step(line, false)
+	s.t.Logf("%s\n%s", line, output)
+	before, screen, found := strings.Cut(output, fmt.Sprintf("Lesson %d, step %d of %d. ", number, position, len(l.Steps)))
+	if !found || strings.Contains(screen, "did not go as") {
+		s.t.Fatalf("`%s` prints\n%s\nwant step %d of lesson %d", line, output, position, number)
 	}
-	_, stepped := lessonSessions(t)
-	for _, b := range stepped {
-		for _, e := range exchanges(b) {
-			got, want := term.step(e.command, false), strings.Join(e.output, "\n")
-			hide := func(text string) string { return logPosition.ReplaceAllString(maskLogs(text), "$1 N") }
-			if !outputMatches(hide(got), hide(want)) || stepFailure.MatchString(got) {
-				t.Fatalf("%s: `%s` prints\n%s\nbut the page shows\n%s", b, e.command, got, want)
+	s.checkFits(screen)
+
+	want := "…\n"
+	for _, p := range step.Parts {
+		if p.Command != nil {
+			want += "> " + p.Command.Line + "\n" + p.Command.Shown + "…\n"
+		}
+		if !strings.Contains(strings.Join(strings.Fields(screen), " "), p.Prose) {
+			s.t.Errorf("step %d of lesson %d lacks the text %q:\n%s", position, number, p.Prose, screen)
+		}
+	}
+	// An election with two candidates has too many events for the step's screen. TestLessonsByHand checks them with more rows.
+	if strings.Contains(screen, "main steps in the middle do not fit") {
+		screen, _ = cutTrace(screen)
+		want, _ = cutTrace(want)
+	}
+	if !matchesLesson(screen, want) {
+		s.t.Errorf("step %d of lesson %d prints\n%s\nbut the page shows\n%s", position, number, screen, want)
+	}
+
+	for _, task := range step.Tasks() {
+		s.do(task)
+	}
+	return strings.Contains(before, "the lesson restores it")
+}
+
+// do types a statement into one of the lesson's programs.
+func (s *student) do(task lesson.Task) {
+	if s.programs == nil {
+		s.programs = startLessonPrograms(s.t, s.shellTerminal)
+	}
+	if got := s.programs[task.Terminal].run(task.Statement); got != task.Shown {
+		s.t.Fatalf("`%s` in terminal %s prints %q, but the page shows %q", task.Statement, task.Terminal, got, task.Shown)
+	}
+}
+
+func (s *student) checkFits(output string) {
+	s.t.Helper()
+	rows := strings.Split(output, "\n")
+	tooWide := func(row string) bool { return len([]rune(row)) > 80 }
+	if len(rows) > 22 || slices.ContainsFunc(rows, tooWide) {
+		s.t.Errorf("these %d rows do not fit between two prompts at 80x24:\n%s", len(rows), output)
+	}
+}
+
+// matchesLesson compares real output with the page's, apart from the terms and indexes.
+func matchesLesson(got, shown string) bool {
+	hide := func(text string) string { return logPosition.ReplaceAllString(maskLogs(text), "$1 N") }
+	return outputMatches(hide(got), hide(shown)) && !stepFailure.MatchString(got)
+}
+
+func TestLessons(t *testing.T) {
+	s := newStudent(t)
+	for number := 1; number < splitVote; number++ {
+		s.take(number)
+	}
+	s.take(membership) // with the log that lesson 5 has compacted
+	if files, _ := filepath.Glob(s.cmd.Dir + "/*.bin"); len(files) > 0 {
+		t.Errorf("the lessons have left %v in the student's directory, want no file", files)
+	}
+}
+
+// A lesson whose timers run is also restored, and can go back.
+func TestTimedLessonForgivesMistakes(t *testing.T) {
+	const minority = 3
+	s := newStudent(t)
+	s.expectStep("lesson 3", minority, 1)
+	s.continueTo(minority, 2, 2)
+
+	s.step("heal", false) // too early: the lesson has yet to show the two logs
+	if restored := s.expectStep("lesson next", minority, 3); !restored {
+		t.Error("the shell did not say that it restores the partition")
+	}
+	s.expectStep("lesson back", minority, 2)
+	s.continueTo(minority, 3, 5)
+}
+
+// The order is backward, so figure 8 begins with a sixth node.
+func TestLessonsWithSteps(t *testing.T) {
+	s := newStudent(t)
+	for number := membership; number >= splitVote; number-- {
+		s.take(number)
+	}
+}
+
+// LESSONS3: the shell cannot do the student's tasks, so it says what is missing.
+func TestLessonWithPrograms(t *testing.T) {
+	s := newStudent(t)
+	s.take(sharedMemory)
+
+	steps := s.course.Lessons[sharedMemory-1].Steps
+	for _, line := range []string{"lesson back", "lesson next"} { // the second ignores the advice of the first
+		got := strings.Join(strings.Fields(s.step(line, false)), " ")
+		if !strings.Contains(got, "`page[100] = 1` in terminal B, and then run `lesson next`") || strings.Contains(got, "It does.") {
+			t.Fatalf("`%s` prints %q, want the missing task, and no conclusion", line, got)
+		}
+	}
+	s.do(steps[len(steps)-3].Tasks()[0])
+	s.continueTo(sharedMemory, len(steps)-1, len(steps))
+}
+
+// LESSONS2: a student finishes figure 8 from a broken cluster, and in spite of mistakes.
+func TestLessonForgivesMistakes(t *testing.T) {
+	s := newStudent(t)
+	s.step("m 8 as mine; w mine 4 keep", false)
+	s.step("demo", false)
+	s.step("lead all 3; kill 0 1 --yes; pause 2 --yes; slow 3 4 50ms", false)
+	s.expectStep("lesson 7", figure8, 1)
+	s.continueTo(figure8, 2, 3)
+
+	s.step("raft; faults; raft step from 2 to 3; nonsense", false) // none of these changes anything
+	s.continueTo(figure8, 4, 4)
+
+	s.step("raft step all; raft step all", false) // node 4 gets its entry onto the others
+	if restored := s.expectStep("lesson next", figure8, 5); !restored {
+		t.Error("after the first mistake, the shell did not say that it restores the cluster")
+	}
+	s.continueTo(figure8, 6, 10)
+
+	s.step("raft release; kill 2 --yes; m 16", false) // commits the write, and moves `_`
+	s.expectStep("lesson back", figure8, 9)
+	s.continueTo(figure8, 10, 10)
+
+	steps := s.course.Lessons[figure8-1].Steps
+	s.step("set yes on; "+steps[10].Commands()[0].Line, false) // the student runs ahead, with the page's own command
+	s.expectStep("lesson next", figure8, 11)
+	s.continueTo(figure8, 12, len(steps))
+
+	if got := s.step("r mine 4", false); got != "keep" {
+		t.Errorf("the student's own block has %q, want keep", got)
+	}
+	if got := s.step("t", false); strings.Count(got, "0x5") != 3 {
+		t.Errorf("the heap has\n%s\nwant the student's two blocks, and one of the lesson", got)
+	}
+}
+
+// The page also works for a reader who types its commands, in one cluster. TestLessonWithPrograms covers the last lesson.
+func TestLessonsByHand(t *testing.T) {
+	s := newStudent(t)
+	s.step("set pager off", false)
+	for _, l := range s.course.Lessons[:membership] {
+		commands := slices.Clone(s.course.Setup)
+		for _, step := range l.Steps {
+			commands = append(commands, step.Commands()...)
+		}
+		for _, c := range commands {
+			got := s.step(c.Line, false)
+			// A reader is slower than the followers and their snapshots, and repeats a command where the page says so.
+			for try := 0; try < 100 && c.Repeat && !matchesLesson(got, c.Shown); try++ {
+				time.Sleep(200 * time.Millisecond)
+				got = s.step(c.Line, false)
 			}
-			if rows := strings.Split(got, "\n"); len(rows) > 22 || slices.ContainsFunc(rows, func(row string) bool { return len([]rune(row)) > 80 }) {
-				t.Errorf("%s: the output of `%s` does not fit between two prompts:\n%s", b, e.command, got)
+			if !matchesLesson(got, c.Shown) || strings.Contains(got, "error: ") != c.Fails() {
+				t.Fatalf("lesson %d: `%s` prints\n%s\nbut the page shows\n%s", l.Number, c.Line, got, c.Shown)
+			}
+			if l.Number >= splitVote { // a trace may be longer
+				s.checkFits(got)
 			}
 		}
 	}
@@ -81,14 +245,12 @@ func TestLessonsWithSteps(t *testing.T) {
 
 var (
 	logPosition = regexp.MustCompile(`\b(term|entry|entries) \d+(-\d+)?`)
-	stepFailure = regexp.MustCompile(`error: |needs the pager|has not got it|withholds`)
-
-	onlyLooks = regexp.MustCompile(`^(raft|page \w+|r _ 5; trace r _ 5)$`)
+	stepFailure = regexp.MustCompile(`needs the pager|has not got it|withholds`)
 
 	logHeader = regexp.MustCompile(`(?m)^node +role +term .*$`)
 	logRow    = regexp.MustCompile(`(?m)^(n\d+) +[a-z-]+ +\d+ .*$`)
 	logEntry  = regexp.MustCompile(`(?m)^ +\d+ +term \d+(, only on .*)?.*$`)
-	pageTable = regexp.MustCompile(`(?m)^page +memory .*\n`)
+	pageTable = regexp.MustCompile(`(?m)^(page +memory|home +state) .*\n`)
 )
 
 // maskLogs reduces the output of `raft` to what does not depend on the run: which replicas are dead or cut off, which of those have

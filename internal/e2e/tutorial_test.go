@@ -17,7 +17,7 @@ import (
 // terminalPages are the pages whose console blocks form one session that a newcomer types.
 var terminalPages = []string{"README.md", "docs/tutorial.md"}
 
-// lessonsPage is also one session, which TestLessons plays.
+// lessonsPage is played by the tests in lessons_test.go.
 const lessonsPage = "docs/lessons.md"
 
 func TestTutorialOfReadme(t *testing.T) {

@@ -217,8 +217,10 @@ func TestHoldInTheShell(t *testing.T) {
 			{"w _ 5 again", "its outcome is pending"},
 			{"heal", "`w _ 5 again`: wrote 5 bytes"},
 			{"r _ 5", "again"},
-			{"h lessons", "h lessons 7  A split vote"},
-			{"h lessons 7", "held> raft timeout 1\n"},
+			{"h lessons", "h lessons 6  A split vote"},
+			{"h lessons 6", "held> kill 0; raft timeout 1; raft timeout 4\n"},
+			{"h lesson 6", "6. A split vote"},
+			{"h lesson", "lesson back"},
 			{"h lessons 99", `error: there is no lesson "99"`},
 		}
 		var script strings.Builder

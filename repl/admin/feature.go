@@ -37,7 +37,7 @@ func Feature() repl.Feature {
 			"--wipe":    "start the node with an empty disk, so that it copies its data from the other owners",
 			"on|off":    "turn it on or off",
 			"registers": "only the registers, and no company",
-			"all":       "every node that the command applies to; for `lead`, every company that the node owns",
+			"all":       "every node that the command applies to; for `lead`, every company that the node owns; for `raft`, every pending message",
 			nobody:      "no preferred leader",
 			graphKinds:  "the graph to draw; the default is allocations",
 		},

@@ -10,6 +10,7 @@ import (
 	"dmalloc/repl/internal/keyed"
 	"dmalloc/repl/jobs"
 	"dmalloc/repl/leases"
+	"dmalloc/repl/lessons"
 	"dmalloc/repl/locks"
 	"dmalloc/repl/memory"
 	"dmalloc/repl/raft"
@@ -38,6 +39,7 @@ func init() {
 		jobs.Feature(),
 		admin.Feature(),
 		raft.Feature(),
+		lessons.Feature(),
 		faults.Feature(),
 		drills.Feature(),
 		receipts.Feature(),
@@ -58,6 +60,7 @@ type Heap interface {
 	jobs.Heap
 	admin.Heap
 	raft.Heap
+	lessons.Heap
 	drills.Heap
 	receipts.Heap
 	keyed.Heap
