@@ -21,7 +21,7 @@ func TestBrowserDrawsTheHeapToScale(t *testing.T) {
 	b.until("128, 64 and 16 bytes of 512", widths+` === "25%,12.5%,3.125%"`)
 	b.until("the size of the hole", `document.querySelector(".segment.hole text").textContent === "128 B"`)
 	b.do("click b", chromedp.Click(".segment.block"))
-	b.until("the block b", `document.querySelector("#found").innerText.includes("named b")`)
+	b.until("the block b", `document.querySelector("#found").innerText.startsWith("0x500000001080, 64 bytes")`)
 
 	l.must("m 450k")
 	b.until("marks for the three small ranges", `document.querySelectorAll(".strip .pointer").length === 3`)
