@@ -130,7 +130,7 @@ class Browser:
         return reply["result"].get("value")
 
     def until(self, what, expression):
-        until(what, lambda: self.evaluate(f"Boolean({expression})"))
+        until(what, lambda: self.evaluate(f"(async () => Boolean({expression}))()"))
 
     def until_text(self, selector, text):
         self.until(f"{text!r} on the page", f"document.querySelector({selector!r}).innerText.includes({text!r})")
@@ -174,7 +174,9 @@ def readme():
     """The session of the README."""
     with cluster("-n", "5") as c:
         c.run("m 100", "w _ 11 hello world", "kill 0")
-        c.draw("allocations.svg", showing="company 1: degraded")
+        if any(company["id"] == 1 and company.get("leader") != 1 for company in c.run("companies")["companies"]):
+            c.run("lead 1 1")  # the README says who won the election
+        c.draw("allocations.svg", showing="company 1: degraded  nodes 0 (dead), 1★")
 
 
 def allocator():
@@ -234,16 +236,24 @@ def raft():
         c.run("partition 0|1,2,3,4")
         b.until_text("#raft-notes", "becomes the leader")
 
-        # A message is visible for less than a second, so the picture is taken from the replay, shortly after the first vote.
-        b.evaluate("""new Promise((resolve) => {
+        # A message is visible for less than a second, so the picture is taken from the replay, shortly after the first vote. A
+        # busy machine may stop the replay too late, and then tries again.
+        b.evaluate("""{
             const notes = [...document.querySelectorAll("#raft-notes li")];
             const candidate = notes.findIndex((x) => x.innerText.includes("becomes a candidate"));
-            notes.slice(0, candidate).findLast((x) => x.innerText.includes("votes for")).firstChild.click();
+            window.firstVote = notes.slice(0, candidate).findLast((x) => x.innerText.includes("votes for")).firstChild;
+        }""")
+        b.until("votes on their way", """await (async () => {
+            const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
             const toggle = () => document.querySelector("#raft-play").click();
-            setTimeout(toggle, 500);
-            setTimeout(toggle, 800);
-            setTimeout(resolve, 1300);
-        })""")
+            firstVote.click();
+            await sleep(500);
+            toggle();
+            await sleep(250);
+            toggle();
+            await sleep(500);
+            return document.querySelector("#raft-logs").innerText.includes("candidate");
+        })()""")
         b.shoot("raft.png", "#raft")
 
 
