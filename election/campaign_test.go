@@ -125,3 +125,44 @@ func TestPausedLeaderDoesNotLeadUntilItsFollowersNotice(t *testing.T) {
 		t.Errorf("paused: %+v, resumed: %+v", paused, resumed)
 	}
 }
+
+// Only a candidate counts its votes, so its campaign has failed only if it says so, or if a rival has won the term.
+func TestExplainDoesNotDenyAnElection(t *testing.T) {
+	candidate, voter, rival := New(), New(), New()
+	request := ballot(4, 4, 4, false)
+	voter.Count(request, 2000, 800)
+	voter.Count(ballot(4, 4, 2, false), 2001, 800)
+	request.Own = true
+	candidate.Count(request, 2000, 800)
+	rival.Observe(1, 4, 1, 2100)
+
+	killed := message.LauncherEvent{AtMS: 2500, What: message.NodeKilled, Node: new(message.NodeID(4))}
+	held := message.LauncherEvent{AtMS: 1000, What: message.FaultBegan, Text: "raft hold 1"}
+	released := message.LauncherEvent{AtMS: 3000, What: message.FaultEnded, Text: "raft hold 1"}
+	const (
+		unknown = "n2, n4 voted for n4; no node that answered knows whether it won"
+		open    = "n2, n4 voted for n4, which has not received a majority of the votes so far"
+		lost    = "n4 was not elected; n2, n4 voted for it, but no majority reached it in time"
+	)
+	for _, tt := range []struct {
+		name   string
+		nodes  []*History
+		events []message.LauncherEvent
+		want   string
+	}{
+		{"the candidate does not answer", []*History{voter}, nil, unknown},
+		{"it may have died before it saved its victory", []*History{voter, candidate}, []message.LauncherEvent{killed}, unknown},
+		{"its votes are held", []*History{voter, candidate}, []message.LauncherEvent{held}, open},
+		{"the hold is over", []*History{voter, candidate}, []message.LauncherEvent{held, released}, lost},
+		{"a rival has won", []*History{voter, rival}, []message.LauncherEvent{killed}, lost},
+	} {
+		var records []Record
+		for _, h := range tt.nodes {
+			records = append(records, h.Record(math.MaxInt))
+		}
+		got := Explain(records, tt.events).Failures
+		if len(got) != 1 || got[0].Text != tt.want || got[0].Undecided != (tt.want != lost) {
+			t.Errorf("%s: Failures = %+v, want one that says %q", tt.name, got, tt.want)
+		}
+	}
+}

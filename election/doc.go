@@ -24,7 +24,8 @@
 // combines the histories of several nodes.
 //
 // A campaign is one node's attempt to win a term. Each node records the vote requests and votes that it sends or receives
-// (Count). Explain combines the records of all nodes: a campaign gives a tenure its cause and votes, or else it has failed.
+// (Count). Explain combines the records of all nodes: a campaign gives a tenure its cause and votes. One without a tenure has
+// failed, or is undecided if no record rules out its victory.
 //
 // A History has no clock: the caller passes the time in Unix milliseconds. Times below 1 are raised to 1, so that an end time
 // of 0 can mark an open tenure. A History is not safe for concurrent use. Nodes learn of an election at different moments and

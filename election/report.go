@@ -16,10 +16,13 @@ type Term struct {
 	Text  string           `json:"text"`  // why the election took place
 }
 
-// Failure is a campaign that has not won.
+// Failure is a campaign that is not known to have won.
 type Failure struct {
 	Campaign
 	Text string `json:"text"`
+	// Undecided is set if the campaign is not known to have lost either. Its candidate may have won and died before it told
+	// anyone, or its messages may be waiting in a hold.
+	Undecided bool `json:"undecided,omitempty"`
 }
 
 // Report is the history of a cluster's elections. Its lists are sorted by company and term.
@@ -47,7 +50,8 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 	for _, t := range tenures {
 		leaders[key{t.Company, t.Term}] = t.Leader
 	}
-	for _, c := range mergeCampaigns(records) {
+	known := evidence{records, tenures, mergeCampaigns(records), events}
+	for _, c := range known.campaigns {
 		leader, elected := leaders[key{c.Company, c.Term}]
 		switch {
 		case elected && leader == c.Candidate:
@@ -55,7 +59,7 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 		case len(c.Votes) > 0 || c.Cause != Start: // at a start, pre-votes fail until enough nodes are up
 			c.Votes = append([]message.NodeID{}, c.Votes...) // not nil, so that JSON has an empty list
 			c.Own = false                                    // it describes one node's record, and means nothing in a merged report
-			r.Failures = append(r.Failures, Failure{c, failureText(c)})
+			r.Failures = append(r.Failures, known.judge(c))
 		}
 	}
 
@@ -180,23 +184,6 @@ func faultText(events []message.LauncherEvent, old message.Tenure, atMS int64) s
 		return "faults in effect: " + strings.Join(faults, ", ")
 	}
 	return ""
-}
-
-func failureText(c Campaign) string {
-	if len(c.Votes) == 0 {
-		text := name(c.Candidate) + " got no majority in the pre-vote"
-		const longEnoughToMentionMS = 100
-		if c.ToMS-c.FromMS >= longEnoughToMentionMS {
-			text += " (it tried for " + durationText(c.ToMS-c.FromMS) + ")"
-		}
-		return text
-	}
-	voters := make([]string, len(c.Votes))
-	for i, n := range c.Votes {
-		voters[i] = name(n)
-	}
-	return fmt.Sprintf("%s was not elected; %s voted for it, but no majority reached it in time",
-		name(c.Candidate), strings.Join(voters, ", "))
 }
 
 func durationText(ms int64) string {

@@ -53,7 +53,8 @@ func leaders(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	table := s.Output == "table" // scripts rely on the number of columns in CSV
 	if table {
 		r.Columns = append(r.Columns, "cause", "votes")
-		r.Footer = explanations(report, s.Now())
+		id, held, _ := heldCompany(s, c) // without a launcher, no company can be held
+		r.Footer = explanations(report, s.Now(), func(company message.CompanyID) bool { return held && company == id })
 	}
 
 	for i, t := range report.Terms {
@@ -128,7 +129,7 @@ func withoutDates(l *format.Layout) {
 
 // explanations returns a line for each timeout, interruption, failed election and current outage, after an empty one. The other
 // causes explain themselves.
-func explanations(r election.Report, now time.Time) (lines []string) {
+func explanations(r election.Report, now time.Time, isHeld func(message.CompanyID) bool) (lines []string) {
 	type line struct {
 		company message.CompanyID
 		term    uint64
@@ -139,7 +140,10 @@ func explanations(r election.Report, now time.Time) (lines []string) {
 	var outages []string
 	for i, t := range r.Terms {
 		isLatest := i == len(r.Terms)-1 || r.Terms[i+1].Company != t.Company
-		if isLatest && t.ToMS != 0 {
+		switch {
+		case isLatest && isHeld(t.Company): // its leader, if it has one, sends no heartbeats
+			outages = append(outages, t.Company.Name()+" is held, so no heartbeats confirm its last term; `raft` shows who leads it now")
+		case isLatest && t.ToMS != 0:
 			age := max(now.Sub(time.UnixMilli(t.ToMS)), 0)
 			outages = append(outages, fmt.Sprintf("company %s has no known leader; the last one was heard %.1f s ago",
 				t.Company, age.Seconds()))
@@ -150,7 +154,11 @@ func explanations(r election.Report, now time.Time) (lines []string) {
 	}
 
 	for _, f := range r.Failures {
-		all = append(all, line{f.Company, f.Term, "failed: " + f.Text})
+		verdict := "failed: "
+		if f.Undecided {
+			verdict = "undecided: "
+		}
+		all = append(all, line{f.Company, f.Term, verdict + f.Text})
 	}
 	slices.SortStableFunc(all, func(a, b line) int {
 		return cmp.Or(cmp.Compare(a.company, b.company), cmp.Compare(a.term, b.term))
