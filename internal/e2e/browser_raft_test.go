@@ -60,23 +60,23 @@ func (b *tab) allowFaults(duration string) {
 	b.do("turn the switch on", js(`document.querySelector('#power[aria-checked="false"]')?.click()`))
 }
 
-// pausesOnlyTheReplay clicks Pause, checks that the cluster still accepts changes, and returns to the live view.
+// pausesOnlyTheReplay clicks Freeze, checks that the cluster still accepts changes, and returns to the live view.
 func (b *tab) pausesOnlyTheReplay(l *live, shot string) {
 	b.t.Helper()
 	b.clickOn("#raft-play")
 	b.until("a paused replay", `document.body.classList.contains("past") && document.querySelector("#raft-play").innerText === "Play"`)
 	if isHeld(l) {
-		b.t.Fatal("Pause has held the company, want only the replay paused")
+		b.t.Fatal("Freeze has held the company, want only the replay stopped")
 	}
 	l.must("m 8")
 	b.shoot(shot)
 	b.do("return to the live view", js(`[...document.querySelectorAll("button")].find((x) => x.innerText.includes("Back to live")).click()`))
-	b.until("the live view", `document.querySelector("#raft-play").innerText === "Pause"`)
+	b.until("the live view", `document.querySelector("#raft-play").innerText === "Freeze"`)
 }
 
 func isHeld(l *live) bool { return len(l.must("faults").Faults) > 0 }
 
-// In an ordinary cluster, Pause is never a fault. A hold from the shell can be stepped, but Kill needs the switch.
+// In an ordinary cluster, Freeze is never a fault. A hold from the shell can be stepped, but Kill needs the switch.
 func TestBrowserPausesOnlyTheReplay(t *testing.T) {
 	l, pages := pageOf(t, "-n", "3", "--memory", "64MiB")
 	b := openTab(t)
@@ -90,12 +90,12 @@ func TestBrowserPausesOnlyTheReplay(t *testing.T) {
 	b.allowFaults("30s")
 	b.until("an enabled Kill", `!document.querySelector('[aria-label="Kill n1"]').disabled`)
 	b.clickOn("#raft-play")
-	b.until("the end of the hold", `document.querySelector("#raft-play").innerText === "Pause"`)
+	b.until("the end of the hold", `document.querySelector("#raft-play").innerText === "Freeze"`)
 	b.pausesOnlyTheReplay(l, "pause-ordinary-switch-on")
 	b.quiet(false)
 }
 
-// With --learn, Pause holds the company only while the fault switch is on. The hold ends after its duration, or with its page.
+// With --learn, Freeze becomes Hold only while the fault switch is on. The hold ends after its duration, or with its page.
 func TestBrowserHoldObeysTheSwitch(t *testing.T) {
 	l, pages := pageOf(t, "--learn", "-n", "3", "--memory", "64MiB")
 	b := openTab(t)
@@ -105,8 +105,11 @@ func TestBrowserHoldObeysTheSwitch(t *testing.T) {
 
 	const said = `document.querySelector("#raft-said").innerText`
 	b.allowFaults("5s")
+	b.until("the button Hold", `document.querySelector("#raft-play").innerText === "Hold"`)
+	b.until("one button named Pause", `[...document.querySelectorAll("button")].filter((x) => x.textContent.includes("Pause")).length === 1`)
 	b.clickOn("#raft-play")
 	b.until("a hold with a duration", said+`.includes("stand still for")`)
+	b.until("the button Release", `document.querySelector("#raft-play").innerText === "Release"`)
 	b.shoot("hold")
 	b.until("the end of the duration", said+` === "The hold has ended."`)
 	if isHeld(l) {
@@ -115,9 +118,9 @@ func TestBrowserHoldObeysTheSwitch(t *testing.T) {
 
 	b.allowFaults("")
 	b.clickOn("#raft-play")
-	b.until("a hold without a duration", said+`.includes("until you resume")`)
+	b.until("a hold without a duration", said+`.includes("until you click Release")`)
 	if !isHeld(l) {
-		t.Fatal("Pause has not held the company, although the switch is on")
+		t.Fatal("Hold has not held the company, although the switch is on")
 	}
 	b.do("leave the page", chromedp.Navigate("about:blank"))
 	until(t, "the hold to end with its page", func() bool { return !isHeld(l) })

@@ -133,7 +133,7 @@ export class RaftPanel {
     byId("raft-play").addEventListener("click", () => {
       if (this.steps()) {
         this.stepper.release();
-      } else if (this.timeline.at === null && this.canHold() && this.breaker.on) {
+      } else if (this.wouldHold()) {
         this.stepper.hold();
       } else if (this.timeline.at === null || this.playing) {
         this.hold(this.at);
@@ -147,24 +147,41 @@ export class RaftPanel {
     byId("raft-next").addEventListener("click", () => (this.steps() ? this.stepper.step({ action: "deliver" }) : this.hold(Math.min(this.head(), this.replay.step(this.at, 1) ?? this.at))));
   }
 
-  /** Whether the fault switch makes Pause hold the company. In an ordinary cluster, Pause only ever stops the replay. */
+  /** Whether the fault switch turns Freeze into Hold. In an ordinary cluster, the button only ever stops the replay. */
   canHold() {
     const state = this.timeline.history.moments.at(-1)?.state;
     return Boolean(this.stream && state?.control && state.learn);
   }
 
-  /** Says what Pause has done, or will do, in a cluster where that depends on the fault switch. */
+  /** Whether a click on the play button now holds the real company. */
+  wouldHold() {
+    return this.timeline.at === null && this.canHold() && this.breaker.on;
+  }
+
+  /** Names the play button after its effect. Pause and Resume are taken: those buttons stop and continue a node's process. */
+  playLabel() {
+    if (this.steps()) {
+      return "Release";
+    }
+    if (this.wouldHold()) {
+      return "Hold";
+    }
+    const frozen = this.timeline.at !== null && !this.playing;
+    return frozen ? "Play" : "Freeze";
+  }
+
+  /** Says what the play button has done, or will do, in a cluster where that depends on the fault switch. */
   holdHint() {
     if (!this.canHold() || this.stepper.held) {
       return "";
     }
     if (this.timeline.at === null) {
-      return this.breaker.on ? "The fault switch is on, so Pause holds the company." : "";
+      return this.breaker.on ? "Hold stops the real company, so that you can step through it." : "";
     }
     if (this.breaker.on) {
-      return "This is a replay. To hold the company, go back to live, and pause there.";
+      return "This is a replay. To hold the company, go back to live, and click Hold.";
     }
-    return this.playing ? "" : "Only the replay is paused. To hold the company, turn on the fault switch, and pause the live view.";
+    return this.playing ? "" : "Only the replay is frozen. To hold the company, turn on the fault switch, and go back to live.";
   }
 
   /** Whether the panel shows a held company as it is now, so that its controls act on the cluster and not on the replay. */
@@ -291,7 +308,7 @@ export class RaftPanel {
       this.choice.value = String(this.company);
     }
     const rewound = this.timeline.at !== null;
-    say(byId("raft-play"), this.steps() ? "Resume" : rewound && !this.playing ? "Play" : "Pause");
+    say(byId("raft-play"), this.playLabel());
     attribute(byId("raft-next"), "disabled", !rewound && this.stepper.pending.length === 0);
     this.stepper.show(!rewound);
     attribute(this.speed, "disabled", !rewound);

@@ -105,7 +105,7 @@ export class Stepper {
       const fault = await this.ask("POST", "v1/faults", { fault: `raft hold ${this.company}`, ...duration });
       Object.assign(this, { held: true, ownHold: fault.id, since: this.now() });
 
-      const end = duration.for ? `for ${span(Math.ceil(fault.left_ms / 1000) * 1000)}` : "until you resume or close this page";
+      const end = duration.for ? `for ${span(Math.ceil(fault.left_ms / 1000) * 1000)}` : "until you click Release or close this page";
       return `The timers stand still ${end}, and each message waits for your click.`;
     });
   }
