@@ -11,6 +11,7 @@ import (
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/command/byname"
+	"dmalloc/internal/command/hold"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/internal/sys/wait"
@@ -103,6 +104,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 	for try := 0; ; try++ {
 		tried := map[message.CompanyID]bool{}
 		var alarm error // the first refusal that a nearly full disk has caused
+		var held error  // the refusal of a company that is under `raft hold`
 		for {
 			c, ok := h.chooseCompany(size, tried)
 			// A shared memory region, whose context has unspreadKey, goes to the emptiest company instead, because each company
@@ -118,6 +120,13 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			a, err := h.mallocAt(ctx, c, size, o)
 			if _, nameRefused := err.(names.Refusal); nameRefused { // no other company would get the name either
 				return a, err
+			}
+			if hold.IsRefusal(err) {
+				isOnlyCompany := len(h.directory().Companies) == 2 // besides the directory
+				if isOnlyCompany || hold.RefusedBy(err, directoryCompany) {
+					return a, err
+				}
+				held = err
 			}
 			switch message.CodeOf(err) {
 			case message.OutOfMemory:
@@ -146,6 +155,9 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		}
 
 		a, again, err := h.mallocSpanning(ctx, size, o)
+		if held != nil && !again && message.CodeOf(err) == message.OutOfMemory {
+			return a, message.Errorf(message.OutOfMemory, "cannot allocate %s: the other companies lack the space, and %v", message.SizeText(size), held)
+		}
 		if !again || try >= lastSpanningTry {
 			return a, err
 		}

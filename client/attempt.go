@@ -286,6 +286,7 @@ func (r *request) probe(to message.NodeID) {
 	sink := transport.Funcs(nil, func(reply *message.Message, err error) {
 		if err == nil {
 			h.latency.learnSlack(reply)
+			h.holds.learn(begin, reply)
 			h.latency.liveness.Add(to, time.Since(begin))
 		}
 	})

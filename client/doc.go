@@ -197,6 +197,7 @@
 //	route.go      where the next attempt goes
 //	attempt.go    the attempts in flight
 //	outcome.go    what is known about the outcome, and above all whether the request may have been applied
+//	hold.go       whether it waits because of the injected fault `raft hold`
 //	retry.go      the rules: for each kind of reply or failure, whether, where and when the request is sent again
 //
 // # Terms

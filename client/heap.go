@@ -165,6 +165,7 @@ type Heap struct {
 
 	// Shared with derived Heaps.
 	latency    *latencies
+	holds      *holdWatch
 	leaders    *rpc.LeaderCache
 	leases     *leases.Cache
 	prealloc   *preallocCache
@@ -177,6 +178,7 @@ func New(cfg Config) (*Heap, error) {
 	h := &Heap{
 		cfg:      cfg.WithDefaults(),
 		latency:  &latencies{},
+		holds:    &holdWatch{},
 		leaders:  &rpc.LeaderCache{},
 		requests: newRequestPool(),
 	}

@@ -59,6 +59,7 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 		leaders:    h.leaders,
 		notice:     h.notice,
 		latency:    h.latency,
+		holds:      h.holds,
 		leases:     h.leases,
 		prealloc:   h.prealloc,
 		background: h.background,

@@ -42,6 +42,9 @@ type request struct {
 	endedTxns []message.Txn      // prepared transactions that blocked a read, and had ended at their home companies
 	notified  bool               // the user was told that the request is waiting
 	gaveUp    bool               // it has ended without a reply, so the next slow request need not repeat that notice
+
+	holdQuery    uint64 // the carrier's ID of its last question about a hold (hold.go), or 0
+	holdNotified bool   // the user was told that it waits for a held company
 }
 
 // do sends m to the company's leader, and retries until it has a final reply or ctx ends. A logged message gets its sequence number
@@ -156,6 +159,7 @@ func (r *request) close() {
 	for _, id := range s.probes {
 		h.cfg.Carrier.Forget(id)
 	}
+	r.forgetHoldQuery()
 
 	if s.settled() { // the carrier has nothing more to post
 		// Clear everything but what the next use needs.
@@ -199,7 +203,11 @@ func (r *request) run(ctx context.Context) result {
 			return end
 		}
 		r.outcome.endRound()
-		r.suspectOutage(ctx) // in a listing, find out in the background which companies are down
+		if r.declinesHold(ctx) {
+			return r.unanswered(ctx)
+		}
+		r.askAboutHold()
+		r.suspectOutage(ctx)
 
 		reply, outOfTime := r.backoff(ctx, round)
 		if reply != nil {
@@ -312,7 +320,7 @@ func (r *request) try(ctx context.Context, to message.NodeID) (end result, over 
 // backoff waits after a round in which no owner served the request. It returns a final reply that arrives meanwhile, and whether
 // there is no time for another round. A late redirect ends the wait early.
 func (r *request) backoff(ctx context.Context, round int) (_ *message.Message, outOfTime bool) {
-	r.notifyIfSlow()
+	r.notifyIfSlow(ctx)
 	if r.refreshesAfter(round) {
 		r.h.refresh(ctx)
 	}
@@ -340,7 +348,11 @@ func (r *request) backoff(ctx context.Context, round int) (_ *message.Message, o
 
 // notifyIfSlow tells the user what the request is waiting for, once it has waited unusually long. Of the requests that wait at the
 // same time, only one does so.
-func (r *request) notifyIfSlow() {
+func (r *request) notifyIfSlow(ctx context.Context) {
+	if r.notifyOfHold(ctx) {
+		return
+	}
+
 	o := &r.outcome
 	notifyAfter := r.h.electionGrace()
 	if o.leased {

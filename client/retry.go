@@ -40,7 +40,8 @@ import (
 //	  any other refusal or failure    the leader       at once                                     as above
 //
 // After the last owner, the next one is the first of a new round, which begins after the backoff (backoffDelay). An owner is skipped
-// while a recent attempt to it is in flight (tooSoonToResend). The rounds go on until the context ends, or until isHopeless.
+// while a recent attempt to it is in flight (tooSoonToResend). The rounds go on until the context ends, or until isHopeless
+// or declinesHold.
 //
 // Every attempt has the same sequence number, so the company applies at most one. Three kinds of retries are elsewhere. A request
 // that the user has confined to one node follows rpc.AskFixedNode, and a message about a node itself follows Heap.call. After a
@@ -196,6 +197,10 @@ func (r *request) afterTimer(ctx context.Context, w *nodeWait) (_ time.Duration,
 
 	case heardSince && time.Since(heard) < w.timeout: // the node is alive, so wait longer
 		r.outcome.forgetRefusals() // only a leader keeps a request this long
+		if r.outcome.logged {      // a read may be a long poll, which waits on purpose
+			r.notifyOfHold(ctx)
+			r.askAboutHold()
+		}
 		if r.probablyLost(w.attempt, w.timeout) && r.wanted(ctx) {
 			w.attempt = r.send(to, true) // with a request for an ALIVE
 		}

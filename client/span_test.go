@@ -49,6 +49,10 @@ func (c *companies) Ask(_ message.NodeID, m *message.Message, s transport.Sink, 
 	if dead && !(c.after && c.sent == c.dies && own.Op.Logged()) {
 		return 0
 	}
+	if m.Op == message.TEST { // a request that waits asks whether its company is held
+		s.Done(tag, m.Answer(message.Done, ""), nil)
+		return 0
+	}
 	a := c.answer(&own)
 	if m.Op == message.OUTCOME {
 		c.loses = 0

@@ -320,7 +320,8 @@
 // serves GOROUTINES, JOURNAL and TRACE, and replies Unavailable to everything else. A node that is founding a new cluster also
 // serves PEER.
 //
-// In the reply to TEST, index is the number of milliseconds by which slow disks or round trips may delay a write.
+// In the reply to TEST, index is the number of milliseconds by which slow disks or round trips may delay a write. If a company
+// is under the injected fault `raft hold`, token is its ID plus 1.
 //
 // SQL and VERIFY with a token other than 0 have no time limit. Until the result is ready, the node replies within 250 ms without
 // data, and the client sends the same request again. In such a reply, value changes while the work advances, text describes it,

@@ -169,11 +169,26 @@ func (m *Message) PingRequest() PingRequest {
 type PingReply struct {
 	Echo         uint64
 	ShuttingDown bool // only if the request asked
+	Holding      bool // the company Held is under the injected fault `raft hold`; an older node never says so
+	Held         CompanyID
 }
 
-func (v PingReply) Operands() Operands { return Operands{Value: v.Echo, Length: oneIf(v.ShuttingDown)} }
+func (v PingReply) Operands() Operands {
+	o := Operands{Value: v.Echo, Length: oneIf(v.ShuttingDown)}
+	if v.Holding {
+		o.Token = uint64(v.Held) + 1
+	}
+	return o
+}
 
-func (m *Message) PingReply() PingReply { return PingReply{Echo: m.Value, ShuttingDown: m.Length == 1} }
+func (m *Message) PingReply() PingReply {
+	v := PingReply{Echo: m.Value, ShuttingDown: m.Length == 1}
+	if m.Token != 0 {
+		v.Holding = true
+		v.Held = CompanyID(m.Token - 1)
+	}
+	return v
+}
 
 // Levels of a [VerifyRequest].
 const (

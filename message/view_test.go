@@ -69,6 +69,7 @@ func TestViews(t *testing.T) {
 	pinView(t, (*Message).VerifyRequest, VerifyRequest{Level: VerifyPages, WaitMS: 3}, Message{Size: 2, Value: 3})
 	pinView(t, (*Message).PingRequest, PingRequest{Echo: 2, AskShutdown: true}, Message{Value: 2, Size: 1})
 	pinView(t, (*Message).PingReply, PingReply{Echo: 2, ShuttingDown: true}, Message{Value: 2, Length: 1})
+	pinView(t, (*Message).PingReply, PingReply{Holding: true, Held: 0}, Message{Token: 1})
 	pinView(t, (*Message).GetReply, GetReply{Version: 2, Type: 3, Size: 4, LeftMS: 1}, Message{Length: 2, Value: 3, Size: 4, Token: 2})
 	pinView(t, (*Message).GetReply, GetReply{Newest: 2, Live: true}, Message{Value: 2, Token: 1})
 	pinView(t, (*Message).ScanPage, ScanPage{Mode: ScanValues, More: true, Count: 2, RowBytes: 3, NowMS: 4}, Message{Length: 5, Value: 2, Size: 3, Token: 4})

@@ -99,6 +99,12 @@ func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
 		n.documents.NoteShutdown(m.Source, q.Echo) // Echo is then the sender's session
 		n.holder.FlushAll()                        // while the sender's replicas can still take the cached writes
 	}
-	message.Set(a, message.PingReply{Echo: q.Echo, ShuttingDown: q.AskShutdown && n.documents.ShuttingDown()})
+
+	pong := message.PingReply{Echo: q.Echo, ShuttingDown: q.AskShutdown && n.documents.ShuttingDown()}
+	if id := n.faults.held.Load(); id != nil {
+		pong.Holding = true
+		pong.Held = *id
+	}
+	message.Set(a, pong)
 	reply(a)
 }

@@ -28,8 +28,8 @@ type Feature struct {
 
 	Begin func(*Shell, *Call) error // called by `begin` when the transaction is open
 	After func(*Shell, *Call)       // called when a command has printed its result
-	// HeldChange runs in place of Verb.Run for a command that changes data, while `raft hold` has suspended a company. Such a change
-	// cannot finish until the user delivers its messages, so it must not block the shell.
+	// HeldChange runs in place of Verb.Run while `raft hold` has suspended a company. A change to that company cannot finish until
+	// the user delivers its messages, so it must not block the shell.
 	HeldChange func(*Shell, *Call) (Result, error)
 	// Pause suspends the feature's background load until resume is called. It waits for requests in progress until ctx ends.
 	Pause func(ctx context.Context, s *Shell) (resume func())

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/command/hold"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -28,7 +29,19 @@ func (s *Shell) Held() (_ message.CompanyID, held bool) {
 // SetHeld records that a company is held, or with nil that none is.
 func (s *Shell) SetHeld(id *message.CompanyID) { s.held.Store(id) }
 
-// blameHold names a hold as the likely cause of an error that looks like an outage. A script may not know of the hold yet.
+// withHoldPatience decides whether a command's requests wait for a held company that refuses them. They do so only in a script that
+// has chosen its timeout and has not begun the hold, because another shell may then be about to take the steps.
+func (s *Shell) withHoldPatience(ctx context.Context) (_ context.Context, end func()) {
+	_, knowsOfHold := s.Held()
+	choseTimeout := s.Options.AdaptTimeout == nil
+	if choseTimeout && !knowsOfHold && !s.Options.Interactive {
+		return ctx, func() {}
+	}
+	return hold.Impatient(ctx)
+}
+
+// blameHold names a hold as a possible cause of an error that looks like an outage. The client explains the requests that it has
+// sent to the held company itself. This is for the others, such as one that another company could not finish without it.
 func (s *Shell) blameHold(ctx context.Context, err error) error {
 	code := message.CodeOf(err)
 	looksLikeOutage := code == message.Timeout || code == message.Unavailable
@@ -43,7 +56,7 @@ func (s *Shell) blameHold(ctx context.Context, err error) error {
 	defer cancel()
 	faults, _ := s.Options.Control.Faults(ctx) // if the launcher does not answer, the original error stands
 	if id, held := health.HeldBy(faults); held {
-		return message.Errorf(code, "%s is held, so requests to it may need `raft step` or `raft release`: %v", id.Name(), err)
+		return message.Errorf(code, "%v; note that %s", err, hold.Explain(id, hold.Suspected, ""))
 	}
 	return err
 }
@@ -51,12 +64,9 @@ func (s *Shell) blameHold(ctx context.Context, err error) error {
 // holdLookup is the most that blameHold delays an error.
 const holdLookup = 250 * time.Millisecond
 
-// runner returns the function that runs a command, which is normally Verb.Run. During a hold, a change outside a transaction goes to
-// Feature.HeldChange instead, if it is one of the simple commands that one node can serve (onCommands).
+// runner returns the function that runs a command, which is normally Verb.Run. During a hold, it goes through Feature.HeldChange instead.
 func (s *Shell) runner(c *Call) func(*Shell, *Call) (Result, error) {
-	_, held := s.Held()
-	heldChange := held && s.Tx == nil && c.effect() != NoChange
-	if heldChange && slices.Contains(onCommands, c.Verb.Name) {
+	if _, held := s.Held(); held {
 		for _, f := range features {
 			if f.HeldChange != nil {
 				return f.HeldChange
@@ -64,6 +74,12 @@ func (s *Shell) runner(c *Call) func(*Shell, *Call) (Result, error) {
 		}
 	}
 	return c.Verb.Run
+}
+
+// CanDetach reports whether a command is a change that may run in the background: one of the simple commands that one node can
+// serve (onCommands), outside a transaction. The others change the state of the shell, or lock data while they run.
+func (s *Shell) CanDetach(c *Call) bool {
+	return s.Tx == nil && c.effect() != NoChange && slices.Contains(onCommands, c.Verb.Name)
 }
 
 // Detached is a command that runs in the background, without a timeout.

@@ -219,7 +219,7 @@ func (c *Call) run() (r Result, err error) {
 		if err := c.sh.resolveNodes(c); err != nil {
 			return err
 		}
-		run := c.sh.runner(c) // Verb.Run, except for changes while a company is held
+		run := c.sh.runner(c) // Verb.Run, except while a company is held
 		r, err = run(c.sh, c)
 		return err
 	})
@@ -419,8 +419,11 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 	defer done()
 	inDoubtBefore := s.Heap.InDoubt() // to tell afterwards whether this command has left an unknown outcome
 	// The fence makes a request fail if a name that the command has looked up is freed, or the heap restored, before it is used.
-	call.Ctx = client.WithRestoreFence(ctx)
+	fenced := client.WithRestoreFence(ctx)
+	var endHoldPatience func()
+	call.Ctx, endHoldPatience = s.withHoldPatience(fenced)
 	r, err := s.supervise(call)
+	endHoldPatience()
 	if call.restarted != nil { // a question has restarted the timeout
 		ctx = call.restarted
 	}

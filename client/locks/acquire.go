@@ -13,6 +13,7 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/hold"
 	"dmalloc/message"
 )
 
@@ -235,9 +236,8 @@ func (a *acquisition) handleFailure(ctx context.Context, reply *message.Message,
 		return Info{}, err
 	}
 
-	// Without a reply, the request may have taken the lock, or may still be queued at the leader and take it later. An unkeyed
-	// acquisition must undo both. A keyed one leaves the lock for its retry, and only has to get out of the leader's queue.
-	outcomeUnknown := reply == nil
+	// A keyed request leaves the lock for its retry, so it only has to be removed from the leader's queue.
+	outcomeUnknown := reply == nil && !hold.IsRefusal(err)
 	mayBeQueued := delay > 0
 	if outcomeUnknown && (!a.keyed || mayBeQueued) {
 		release := !a.keyed && !plantedKept // plantedKept is an injected bug for tests: see plant.go

@@ -106,6 +106,7 @@ type Heap interface {
 	ExplainElections(ctx context.Context) (election.Report, error)
 	// RaftLogs takes the last known state of unreachable replicas from before, which may be the zero View.
 	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
+	Named(ctx context.Context, name string) (message.Addr, error)
 	StepRaft(ctx context.Context, company message.CompanyID, a stepping.Action) ([]stepping.Step, error)
 	FindProposal(ctx context.Context, company message.CompanyID, leader message.NodeID, request uint32) (raftlog.Entry, error)
 }

@@ -300,6 +300,13 @@ func withPending(s *repl.Shell, c *repl.Call, id message.CompanyID, r repl.Resul
 	for _, o := range decided {
 		r.Text += o.text(s.Console.Width())
 	}
+	if stalled := stalledText(s, id); stalled != "" {
+		r.Text += stalled
+		if v, err = view(s, c, id); err != nil { // the leader may have appended the command's next entry meanwhile
+			return repl.Result{}, err
+		}
+	}
+
 	// At a terminal, a line such as `raft step to 1; raft step from 1` lists the messages only once, at its end.
 	listedLater := atTerminal(s) && c.NextVerb() == "raft"
 	if v.Held() && !listedLater {

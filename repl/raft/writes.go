@@ -2,13 +2,16 @@ package raft
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client/admin"
+	holding "dmalloc/internal/command/hold"
 	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/core/observe/trace"
 	"dmalloc/internal/core/stepping"
@@ -24,6 +27,9 @@ import (
 //  1. heldChange starts the command in the background, and sends its request only to the current leader.
 //  2. Once the request appears in that leader's log, the shell returns to the prompt. The command is now a pending write.
 //  3. After each later command, takeDecided checks the logs, and reports the writes whose entries are committed or replaced.
+//
+// A committed entry need not end its command. For a name, the leader appends a second entry before it replies, so the write
+// stays pending. A command that cannot run in the background is refused before it sends its change (refuseChanges).
 
 // maxPendingWrites bounds the commands that wait for a held company.
 const maxPendingWrites = 12
@@ -37,7 +43,12 @@ type pendingWrite struct {
 	company  message.CompanyID
 	entry    raftlog.Entry
 	requests chan proposal // capacity 1; a command may need several requests, one after another
+	// stalledAt is the leader's commit index when the command last failed to end although its entry was committed, or 0.
+	stalledAt uint64
 }
+
+// replyGrace is the least time for which a step waits for the reply to a committed write. After it, the write counts as needing more steps.
+const replyGrace = time.Second
 
 // proposal is a request that is about to be sent to a held company.
 type proposal struct {
@@ -47,6 +58,9 @@ type proposal struct {
 
 // heldChange runs a change during a hold. If it goes to the held company, it returns as soon as the leader has appended it.
 func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if !s.CanDetach(c) {
+		return refuseChanges(s, c)
+	}
 	id, held, _ := heldCompany(s, c)
 	if !held {
 		return c.Verb.Run(s, c)
@@ -64,14 +78,15 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	steer := func(m *message.Message, only message.NodeID) (message.NodeID, error) {
 		leader := newestLeader(v)
 		switch {
+		case m.Company != id && needsHeld(c.Ctx, s, m, id):
+			return 0, holding.Refuse(message.Timeout, id, holding.NotPending, "nothing was changed") // HOLD1: the wait would time out
 		case m.Company != id:
 			return only, nil
 		case full:
 			return 0, message.Errorf(message.Busy,
 				"%d writes are already pending; nothing was changed; run `raft step` or `raft release`", maxPendingWrites)
 		case only == message.NoNode && leader == nil:
-			return 0, message.Errorf(message.Unavailable,
-				"%s is held, and has no leader; nothing was changed; start an election with `raft timeout NODE`", id.Name())
+			return 0, refusal(v, "nothing was changed")
 		case only == message.NoNode:
 			only = leader.Node
 		}
@@ -102,6 +117,69 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Text:   text,
 		Fields: []repl.Field{{"proposed", true}, {"index", w.entry.Index}, {"term", w.entry.Term}},
 	})
+}
+
+// refuseChanges runs a command in the foreground, and refuses any change that it tries to send to the held company.
+func refuseChanges(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	var ended atomic.Bool // background work that the command starts keeps the values of its context
+	defer ended.Store(true)
+
+	cluster := heap(s)
+	ctx, timeout := c.Ctx, s.Timeout
+	refuse := func(m *message.Message, only message.NodeID) (message.NodeID, error) {
+		id, held := s.Held()
+		if !held || ended.Load() {
+			return only, nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		if m.Company != id && !needsHeld(ctx, s, m, id) {
+			return only, nil
+		}
+
+		// Another shell may have ended the hold.
+		v, err := cluster.RaftLogs(ctx, id, raftlog.View{})
+		if err != nil || !v.Held() {
+			return only, nil
+		}
+		return 0, refusal(v, "the change was not sent") // an earlier step or attempt of the command may have had an effect
+	}
+	c.Ctx = admin.Steered(c.Ctx, refuse)
+	return c.Verb.Run(s, c)
+}
+
+// needsHeld reports whether a change to another company would wait for the held one, because it creates or removes a name.
+func needsHeld(ctx context.Context, s *repl.Shell, m *message.Message, held message.CompanyID) bool {
+	if !holding.MayNeed(m, held) {
+		return false
+	}
+	if m.Op != message.NAME { // every new name needs the directory
+		return true
+	}
+
+	// The directory asks the company of the name's allocation. A removal states only the name.
+	var n message.Name
+	if err := json.Unmarshal(m.Data, &n); err != nil {
+		return false
+	}
+	if n.Address == 0 {
+		named, err := heap(s).Named(ctx, n.Name)
+		if err != nil {
+			return holding.IsRefusal(err)
+		}
+		n.Address = named
+	}
+	home, inHeap := n.Address.Company()
+	return inHeap && home == held
+}
+
+// refusal is the error for a change that is not sent to a held company.
+func refusal(v raftlog.View, outcome string) error {
+	obstacle := holding.NotPending
+	if newestLeader(v) == nil {
+		obstacle = holding.NoLeader
+	}
+	return holding.Refuse(message.Unavailable, v.Company, obstacle, outcome)
 }
 
 // newestLeader returns the running replica that leads in the highest term, even if a replica that does not lead has a later
@@ -179,6 +257,44 @@ func (w *pendingWrite) isDecided(v raftlog.View) bool {
 	return slices.ContainsFunc(v.Replicas, func(r raftlog.Replica) bool { return r.Commit >= w.entry.Index })
 }
 
+// continues waits for the reply to a write whose entry its leader has committed. It reports whether the command needs more steps,
+// because it has made a further request or the leader has more to do.
+func (w *pendingWrite) continues(ctx context.Context, s *repl.Shell, v raftlog.View) bool {
+	if !v.Held() {
+		return w.awaitProposal(ctx, s)
+	}
+
+	commit := newestLeader(v).Commit
+	if commit != w.stalledAt { // otherwise there is no new reason to expect the reply
+		ctx, cancel := context.WithTimeout(ctx, max(replyGrace, s.QuickTimeout()))
+		defer cancel()
+		if w.awaitProposal(ctx, s) {
+			w.stalledAt = 0
+			return true
+		}
+	}
+
+	select {
+	case <-w.Done:
+		return false
+	default:
+		w.stalledAt = commit
+		return true
+	}
+}
+
+// stalledText names the writes of a company whose entries are committed, but that need more steps.
+func stalledText(s *repl.Shell, id message.CompanyID) (text string) {
+	writes := repl.StateOf[pendingWrites](s)
+	for _, key := range slices.Sorted(maps.Keys(writes)) {
+		if w := writes[key]; w.company == id && w.stalledAt != 0 {
+			waits := outcome{Line: w.Line, Result: "entry " + message.IndexText(w.entry.Index) + " is committed, but the command needs more steps"}
+			text += waits.text(s.Console.Width())
+		}
+	}
+	return text
+}
+
 // takeDecided ends the writes that v shows to be decided, and returns their outcomes.
 func takeDecided(ctx context.Context, s *repl.Shell, v raftlog.View) (all []outcome) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
@@ -193,11 +309,9 @@ func takeDecided(ctx context.Context, s *repl.Shell, v raftlog.View) (all []outc
 		fate := stepping.FateOf(w.entry, v)
 		leader := newestLeader(v)
 		proposerLeads := leader != nil && leader.Term == w.entry.Term
-		if fate != stepping.Discarded && proposerLeads {
-			// Only the leader that proposed the entry replies. The command may then make a further request, and stay pending.
-			if w.awaitProposal(ctx, s) {
-				continue
-			}
+		mayGetReply := fate != stepping.Discarded && proposerLeads // only the leader that proposed the entry replies
+		if mayGetReply && w.continues(ctx, s, v) {
+			continue
 		}
 
 		delete(writes, key)
@@ -218,6 +332,8 @@ func takeDecided(ctx context.Context, s *repl.Shell, v raftlog.View) (all []outc
 			o.Result = "its outcome is unknown, because entry " + index + " is no longer at the end of the log"
 		case proposerLeads && message.CodeOf(err) != message.Canceled:
 			o.Result = fmt.Sprintf("entry %s is committed, with the reply: %v", index, err)
+		case proposerLeads || w.stalledAt != 0:
+			o.Result = "entry " + index + " is committed, but its leader has not finished the command; the outcome is unknown"
 		default:
 			o.Result = "a later leader has committed entry " + index + "; the reply is lost"
 		}

@@ -16,6 +16,8 @@ type Gaps struct {
 	Missing []message.CompanyID // their entries are omitted, so the listing fails
 	Stale   []message.CompanyID // their entries come from a copy that may be out of date
 	Nodes   []message.NodeID    // their reports on themselves are omitted
+
+	held heldCompany // explains one of the companies above
 }
 
 // Listing is the state of one listing, across all its pages. It is safe for concurrent use. A nil Listing knows of no outage and
@@ -125,21 +127,36 @@ func insert[T cmp.Ordered](sorted *[]T, x T) {
 
 // Err returns the failure of a listing that has omitted a company, or nil.
 func (l *Listing) Err() *message.Error {
-	missing := l.Gaps().Missing
+	gaps := l.Gaps()
+	missing := gaps.Missing
 	if len(missing) == 0 {
 		return nil
 	}
-	why := subject("company", "companies", missing) + " unavailable"
+
+	// Dead nodes are not why a held company is missing, and reviving them would not help.
+	others, held := gaps.withoutHeld(missing)
+	if len(others) == 0 {
+		return message.Errorf(message.Unavailable, "the result is incomplete: %s", held)
+	}
+	if held != "" {
+		held = "; also, " + held
+	}
+
+	why := subject("company", "companies", others) + " unavailable"
 	if nodes := l.Outage().Nodes; len(nodes) > 0 {
 		why += " (" + subject("node", "nodes", nodes) + " unreachable)"
 	}
-	return message.Errorf(message.Unavailable, "the result is incomplete: %s; run `status` to see what to repair", why)
+	return message.Errorf(message.Unavailable, "the result is incomplete: %s; run `status` to see what to repair%s", why, held)
 }
 
 // Notes describes the gaps that do not make the listing fail.
 func (g Gaps) Notes() (notes []string) {
-	if len(g.Stale) > 0 {
-		notes = append(notes, "this may be out of date: "+subject("company", "companies", g.Stale)+" without a reachable leader")
+	stale, held := g.withoutHeld(g.Stale)
+	if held != "" {
+		notes = append(notes, "this may be out of date: "+held)
+	}
+	if len(stale) > 0 {
+		notes = append(notes, "this may be out of date: "+subject("company", "companies", stale)+" without a reachable leader")
 	}
 	if len(g.Nodes) > 0 {
 		notes = append(notes, subject("node", "nodes", g.Nodes)+" unreachable and not included")

@@ -30,6 +30,9 @@ func Unready(v View, id message.NodeID) string {
 		if why := ev.unreliable(c, id); why != "" {
 			return why
 		}
+		if c.Why == Held {
+			return fmt.Sprintf("company %s is held until `raft release`", c.ID)
+		}
 		if c.State == Unavailable || !knowsLeader(s, c.ID) {
 			return fmt.Sprintf("node %s reaches no leader of company %s that has a majority", id, c.ID)
 		}
