@@ -195,7 +195,7 @@ func TestInteractiveHelpIsOneScreen(t *testing.T) {
 	if text := firstScreen(80, strings.ToUpper); strings.Count(text, "\n") > 22 {
 		t.Errorf("this does not fit between two prompts:\n%s", text)
 	}
-	p := startShell(t, os.DevNull, "NO_COLOR=1", "PAGER=true") // it would swallow the text
+	p := startShell(t, os.DevNull, "NO_COLOR=1", "PAGER=cat >/dev/null") // it would swallow the text
 	p.expect("dmalloc n0> ")
 	p.send("h\r")
 	for _, start := range strings.Fields("BASIC h t m f w r d kill revive `h TOPICS") {

@@ -6,19 +6,12 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
-	"os/exec"
-	"strings"
-	"syscall"
+
+	tty "dmalloc/internal/core/terminal"
 )
 
-// defaultPager is used if PAGER is not set. The options in LESS make it exit if the text fits on one screen, show colors, and leave
-// the text on the screen.
-const (
-	defaultPager       = "less"
-	defaultLessOptions = "LESS=FRX"
-	maxDeferred        = 1000 // messages that can wait for a pager to exit
-)
+// maxDeferred is how many messages can wait for a pager to exit.
+const maxDeferred = 1000
 
 // pager sends a command's output to a program such as less. (It is unrelated to the pagers of documents.) It buffers the output until
 // that exceeds the screen, so that a short result starts no program.
@@ -41,8 +34,7 @@ type pager struct {
 // paged sends output through a pager until end is called. It does nothing in a script, or if paging is off. If the user quits the
 // pager early, it calls cancel to stop the command.
 func (s *Shell) paged(ctx context.Context, cancel context.CancelCauseFunc) (end func()) {
-	words := pagerWords()
-	if s.interrupts == nil || !s.paging || len(words) == 0 || IsDumbTerminal() {
+	if s.interrupts == nil || !s.paging || IsDumbTerminal() {
 		return func() {}
 	}
 	width, height := terminalSize(s.Options.Out)
@@ -51,7 +43,7 @@ func (s *Shell) paged(ctx context.Context, cancel context.CancelCauseFunc) (end 
 	}
 
 	p := &pager{
-		start:  func() (io.WriteCloser, func(), error) { return s.startPager(ctx, words) },
+		start:  func() (io.WriteCloser, func(), error) { return s.startPager(ctx) },
 		onQuit: func() { cancel(errCanceled) },
 		width:  max(width, 1),
 		rows:   height - 1,
@@ -60,46 +52,6 @@ func (s *Shell) paged(ctx context.Context, cancel context.CancelCauseFunc) (end 
 	defer s.Console.mu.Unlock()
 	s.Console.page = p
 	return s.Console.endPage
-}
-
-// pagerWords returns the pager program and its arguments. An empty PAGER means no pager.
-func pagerWords() []string {
-	chosen, ok := os.LookupEnv("PAGER")
-	if !ok {
-		chosen = defaultPager
-	}
-	return strings.Fields(chosen)
-}
-
-// startPager runs the program on the shell's terminal. Ctrl-C goes to the pager, and ends neither the shell nor the cluster.
-func (s *Shell) startPager(ctx context.Context, words []string) (io.WriteCloser, func(), error) {
-	if _, err := exec.LookPath(words[0]); err != nil {
-		return nil, nil, err
-	}
-
-	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it restores the terminal
-	cmd.Stdout = s.Options.Out
-	cmd.Stderr = s.Options.Err
-	cmd.Env = os.Environ()
-	if _, ok := os.LookupEnv("LESS"); !ok {
-		cmd.Env = append(cmd.Env, defaultLessOptions)
-	}
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, nil, err
-	}
-
-	back := s.lend()
-	if err := cmd.Start(); err != nil {
-		back()
-		return nil, nil, err
-	}
-	wait := func() {
-		_ = cmd.Wait()
-		back()
-	}
-	return in, wait, nil
 }
 
 // write takes a part of the output. It starts the program when the output no longer fits the screen.
@@ -112,7 +64,7 @@ func (p *pager) write(c *Console, b []byte) (int, error) {
 	}
 
 	for line := range bytes.Lines(b) {
-		columns := len(line) - len("\n")
+		columns := tty.Width(string(bytes.TrimSuffix(line, []byte("\n"))))
 		p.bufferedRows += max(1, (columns+p.width-1)/p.width) // a long line wraps, and an empty one takes a row too
 	}
 	p.buffered = append(p.buffered, b...)
@@ -122,7 +74,7 @@ func (p *pager) write(c *Console, b []byte) (int, error) {
 	return len(b), nil
 }
 
-// startProgram starts the pager program and sends it the buffered output. If the program is missing, it prints the output directly.
+// startProgram starts the pager program and sends it the buffered output. If there is none, it prints the output directly.
 func (p *pager) startProgram(c *Console) {
 	c.stopSpinner()
 	in, wait, err := p.start()
@@ -208,7 +160,7 @@ func (c *Console) endPage() {
 	}
 	c.mu.Unlock()
 
-	_ = p.in.Flush() // an error means that it has already exited
+	_ = p.in.Flush() // an error means that the user has already left it
 	_ = p.closer.Close()
 	p.wait()
 
