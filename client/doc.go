@@ -253,6 +253,7 @@
 //	directory.go, latency.go     the cached directory; the estimates from which timeouts are derived
 //	call.go                      a message to one particular node, instead of a company's leader
 //	memory.go                    reads, writes and atomic operations
+//	allocations*.go              the list of allocations; the last known rows of an unavailable company
 //	tx.go, txsteps.go            optimistic transactions and two-phase commit; their retries under an idempotency key
 //	session.go, transact.go      interactive transactions; transactions as lists
 //	again.go, idempotent.go      Again; Idempotent, on top of internal/idempotency

@@ -159,9 +159,8 @@ type Heap struct {
 	commitPoint *idempotency.CommitPoint // set if this Heap makes a keyed change of the directory
 	parent      *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
 
-	progress idempotency.Progress // how many attempts at each transaction commitOnce has seen fail, so that it can skip them
-
-	transfers recentTransfers // lets a series of large reads or writes share one bounds check
+	transfers recentTransfers
+	lastRows  rememberedRows
 
 	// Shared with derived Heaps.
 	latency    *latencies

@@ -2,13 +2,10 @@ package client
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"sync"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/command/listing"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
@@ -467,78 +464,4 @@ func (h *Heap) withBehind(blocks []message.Block) []message.Block {
 		}
 	}
 	return blocks
-}
-
-// Table lists at most limit allocations in address order, starting at from. It is unrelated to key-value tables. A shorter result
-// means that there are no more. The companies' leaders are asked one after another, so the list is not an atomic view. If one
-// fails, Table returns the allocations listed so far with the error.
-func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]message.Allocation, error) {
-	if p := snapshotOf(ctx); p != nil {
-		return h.tableInSnapshot(p, from, limit)
-	}
-	if err := scope.Refuse(ctx); err != nil {
-		return nil, err
-	}
-
-	h.reportRuns(ctx)          // the companies must know of the preallocated blocks that the user's node has handed out
-	ctx = multistep.Begin(ctx) // all pages must be from the same side of a restore
-	d := rpc.CurrentDirectory(ctx, caller{h})
-	first := message.CompanyID(1)
-	if c, ok := from.Company(); ok {
-		first = c
-	} else if from >= message.HeapBase { // from is beyond the last possible company
-		return nil, nil
-	}
-
-	var all []message.Allocation
-	for id := first; int(id) < len(d.Companies); id++ {
-		for from := max(from, id.Base()); len(all) < limit; {
-			page, next, err := h.tablePage(ctx, id, from, min(limit-len(all), tablePage))
-			l := listing.From(ctx)
-			if err != nil && l.Down(id) { // a partial listing skips the company
-				// Report the omission only if the company may have allocations that pass the listing's filter.
-				if h.mayMatch(ctx, id, l.Only) {
-					l.Omit(id)
-				}
-				break
-			}
-			if err != nil {
-				return all, err
-			}
-			all = append(all, page...)
-			if next == 0 {
-				break
-			}
-			from = next
-		}
-	}
-	return all, nil
-}
-
-// tablePage is how many allocations a company lists at once.
-const tablePage = 1000
-
-// tablePage lists allocations of one company, starting at from. It also returns where the next page starts, or 0 after the last
-// page. A page may be short without being the last.
-func (h *Heap) tablePage(
-	ctx context.Context,
-	id message.CompanyID,
-	from message.Addr,
-	limit int,
-) ([]message.Allocation, message.Addr, error) {
-	m := message.New(message.TABLE)
-	m.Address = from
-	m.Value = uint64(limit)
-	answer, err := rpc.Ask(ctx, caller{h}, id, m)
-	if err != nil {
-		return nil, 0, err
-	}
-	var page []message.Allocation
-	if err := json.Unmarshal(answer.Data, &page); err != nil {
-		return nil, 0, fmt.Errorf("decode the allocations of company %s: %w", id, err)
-	}
-	for i := range page {
-		page[i].Blocks = h.withBehind(h.withNodes(page[i].Blocks))
-	}
-	return page, message.Addr(answer.Value), nil
 }

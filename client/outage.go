@@ -66,20 +66,36 @@ func (r *request) suspectOutage(ctx context.Context) {
 	// fifth is kept for the other companies.
 	deadline, limited := ctx.Deadline()
 	overdue := limited && time.Since(r.begin) > max(h.electionGrace(), 4*time.Until(deadline))
-	l.Survey(func(ctx context.Context) listing.Outage { return h.findOutage(ctx, overdue) })
+	l.Survey(func(ctx context.Context) listing.Outage {
+		_, found, _ := h.findOutage(ctx, overdue) // after an error, it has found nothing
+		return found
+	})
 }
 
-// findOutage returns the companies that cannot elect a leader and, if overdue is set, also those that have not done so.
-func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
+// StatusForListing is Status for a command of the shell that is about to list something. The listing learns from the report which
+// companies and nodes are down, so that none of its requests waits to find that out.
+func (h *Heap) StatusForListing(ctx context.Context) (health.Report, error) {
+	report, found, err := h.findOutage(ctx, false)
+	listing.From(ctx).Adopt(found)
+	return report, err
+}
+
+// findOutage asks all nodes for their status, and returns the outage that it shows.
+func (h *Heap) findOutage(ctx context.Context, overdue bool) (health.Report, listing.Outage, error) {
 	d := h.directory()
 	// Setting the same directory again lets the transport redial at once, so that a node that has just restarted counts as
 	// reachable.
 	h.setDirectory(d)
 	report, err := h.Status(ctx)
 	if err != nil {
-		return listing.Outage{}
+		return report, listing.Outage{}, err
 	}
+	return report, h.outageIn(report, d, overdue), nil
+}
 
+// outageIn returns the companies that cannot elect a leader and, if overdue is set, also those that have not done so. d is the
+// directory from before the report.
+func (h *Heap) outageIn(report health.Report, d *message.Directory, overdue bool) listing.Outage {
 	// Distrust the report if the client may have used old addresses: if no node answers although some may be running, or if the
 	// directory has changed.
 	mayRun := func(n health.Node) bool { return n.State != "paused" && n.State != "dead" }

@@ -497,7 +497,9 @@
 //	 9  TABLE        company, address, value       data: the allocations from address on, at most value and at most
 //	                                               1000 (JSON); value: the address from which to continue, or 0.
 //	                                               A block in the request is returned with size: the number of extents here
-//	                                               whose home is the block's company. An older node returns no block
+//	                                               whose home is the block's company. An older node returns no block.
+//	                                               With size 1, a row also has its name and the sizes of the holes next to
+//	                                               it; older nodes ignore that
 //	14  LEADER       company, value                transfers the leadership to node value
 //	15  WHOISLEADER  company                       op 16 LEADER_OK with final, term, and value: the ms without a leader
 //	                                               before this one; or op 17 LEADER_AGAIN if the leader is unknown, with
@@ -519,7 +521,9 @@
 //	86  SPACE        company, value                data (Layout, JSON): how full the company's window is. A node spends at
 //	                                               most 1% of its time on this, and repeats its last reply in between.
 //	                                               With value 1, data (JSON) has the replica's blocks and free ranges
-//	                                               instead, in a form that may change between releases; older nodes ignore it
+//	                                               instead, in a form that may change between releases; older nodes ignore it.
+//	                                               With value 2, address and size, the replica replies as to a TABLE with
+//	                                               size 1 for at most size rows, from its own copy, which may be out of date
 //	47  REGCHANGE    data, size                    to company 0. Data lists the nodes that are to store registers (JSON);
 //	                                               size is the register epoch that the user has seen, or 0
 //	136 REGRECOVER   data, value                   to company 0. Like REGCHANGE, but the move does not wait for the members

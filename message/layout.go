@@ -51,3 +51,19 @@ const (
 	// that other companies store for an allocation.
 	SegmentReserved SegmentKind = "reserved"
 )
+
+// SpaceRows is the Value of a SPACE request for one replica's copy of the rows that a TABLE with TableDetails lists.
+const SpaceRows = 2
+
+// TableDetails is the Size of a TABLE request for rows of the type DetailedAllocation.
+const TableDetails = 1
+
+// DetailedAllocation is an allocation, with its name and the free addresses next to it. An older node reports only the Allocation.
+type DetailedAllocation struct {
+	Allocation
+	Name string `json:"name,omitempty"` // if its company stores one
+	// HoleBefore and HoleAfter are the sizes of the holes that touch the allocation and its padding, or 0. The unused addresses
+	// at the end of a company's window are not a hole.
+	HoleBefore uint64 `json:"hole_before,omitempty"`
+	HoleAfter  uint64 `json:"hole_after,omitempty"`
+}

@@ -24,6 +24,11 @@ func answerSpace(n *Node, m *message.Message, reply func(*message.Message)) {
 		n.redirect(m, reply)
 		return
 	}
+	if m.Value == message.SpaceRows {
+		n.runSlow(m, reply, spaceTimeout, func(context.Context) (*message.Message, error) { return r.LocalRows(m) })
+		return
+	}
+
 	ranges := m.Value == message.SpaceRanges
 	n.query(m, reply, spaceTimeout, func(context.Context) (any, error) {
 		if !ranges {

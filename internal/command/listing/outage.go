@@ -50,6 +50,16 @@ func (l *Listing) Survey(find func(context.Context) Outage) {
 	})
 }
 
+// Adopt records the result of a survey that the caller has made itself. Like Survey, it ignores one in which all companies can serve.
+func (l *Listing) Adopt(found Outage) {
+	if l == nil || len(found.Companies) == 0 {
+		return
+	}
+	l.surveyor.mu.Lock()
+	defer l.surveyor.mu.Unlock()
+	l.surveyor.outage = found
+}
+
 // Outage returns the last outage that a survey has found, or the zero value. The caller must not modify it.
 func (l *Listing) Outage() Outage {
 	if l == nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 
+	"dmalloc/block"
 	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
@@ -96,13 +97,17 @@ func (c *Company) table(m *message.Message) *message.Message {
 		}
 
 		a := c.addr(r.at)
-		row, err := json.Marshal(message.Allocation{
+		listed := message.DetailedAllocation{Allocation: message.Allocation{
 			Address: a,
 			Size:    r.size,
 			State:   r.state,
 			Blocks:  c.blocks(r),
 			Acks:    r.acks,
-		})
+		}}
+		if m.Size == message.TableDetails {
+			c.addDetails(&listed, r)
+		}
+		row, err := json.Marshal(listed)
 		if err != nil {
 			x = refuse(message.Internal, "encode the allocation at %s: %v", a, err)
 			return false
@@ -132,6 +137,39 @@ func (c *Company) table(m *message.Message) *message.Message {
 		a.Blocks = []message.Block{{Company: home, Size: c.countParts(home)}}
 	}
 	return a
+}
+
+// addDetails fills in the name of the allocation r, and the holes next to it. A gap between two allocations need not be a hole:
+// tables, reservations and the blocks of other companies' allocations take addresses too.
+func (c *Company) addDetails(row *message.DetailedAllocation, r record) {
+	if tag := c.nextName(r.at); tag.At == r.at && tag.Wait == waitNone {
+		row.Name = tag.Name
+	}
+
+	end := func(x record) message.Addr { return c.addr(x.at) + message.Addr(block.Footprint(x.size)) }
+	previousEnd := c.cfg.firstAddr()
+	ordered.DescendFrom(c.records, r, func(previous record) bool {
+		if previous.at == r.at {
+			return true
+		}
+		previousEnd = end(previous)
+		return false
+	})
+	row.HoleBefore = uint64(row.Address - previousEnd)
+
+	c.ascend(end(r), func(next record) bool {
+		row.HoleAfter = uint64(c.addr(next.at) - end(r))
+		return false
+	})
+}
+
+// LocalRows serves a SPACE request for rows. Unlike a read, it needs no leader, so the rows may be out of date.
+func (c *Company) LocalRows(m *message.Message) *message.Message {
+	q := *m
+	q.Value = m.Size
+	q.Size = message.TableDetails
+	q.Blocks = nil
+	return c.table(&q)
 }
 
 // countParts counts the extents that belong to allocations with the given home. Reserved ones count, because the home may have

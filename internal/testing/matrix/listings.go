@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	partial "dmalloc/internal/command/listing"
 	"dmalloc/message"
 )
 
@@ -94,8 +95,39 @@ func (l *look) allocations() {
 		// The listing implies the statement if the command worked and the company was available. tooFew disproves it.
 		l.claim(ok && l.available(c.ID), false, tooFew, "company %s has only %d allocations", c.ID, listed[c.ID])
 	}
-	// The rows are not checked. The query matters because from its first one on, a node maintains its SQL database.
-	l.ask("sql SELECT count(*) FROM extents", listingLimit, &x)
+	l.ask("sql SELECT count(*) FROM extents", listingLimit, &x) // from its first query on, a node maintains its SQL database
+	l.detailedAllocations()
+}
+
+// detailedAllocations checks the rows that `t` shows at a terminal: they are in order, and only those of an unavailable company are old.
+func (l *look) detailedAllocations() {
+	var rows []client.DetailedAllocation
+	list := func(ctx context.Context) string {
+		const timeout = 5 * time.Second // the shell's default
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		ctx, end := partial.Begin(ctx)
+		defer end()
+
+		_, statusErr := l.heap.StatusForListing(ctx)
+		var err error
+		rows, err = l.heap.DetailedTable(ctx, 0, 2000)
+		return fmt.Sprint(len(rows), " rows; ", errors.Join(statusErr, err))
+	}
+	if !l.observe("t at a terminal", listingLimit, list) {
+		return
+	}
+
+	old := map[message.CompanyID]bool{}
+	for i, a := range rows {
+		l.require(i == 0 || rows[i-1].Address < a.Address, "%s is out of order", a.Address)
+		if a.Old != nil {
+			old[a.Blocks[0].Company] = true
+		}
+	}
+	for _, c := range l.recent[0].directory.Companies {
+		l.claim(old[c.ID], false, l.available(c.ID), "the rows of company %s are old", c.ID)
+	}
 }
 
 // catalogs checks the listings of tables, names, locks and snapshots.

@@ -50,8 +50,12 @@ func (r *Replica) Map(format int) (heapmap.Map, error) {
 	return source.Map(), nil
 }
 
-// captureHeap calls capture with exclusive access to the replica's state. capture must be quick: it returns a view that the
-// caller scans without the lock.
+// LocalRows answers a SPACE request for rows from the replica's own state, whether or not the company has a leader.
+func (r *Replica) LocalRows(m *message.Message) (*message.Message, error) {
+	return captureHeap(r, func(h *Heap) *message.Message { return h.LocalRows(m) })
+}
+
+// captureHeap calls capture with exclusive access to the replica's state.
 func captureHeap[T any](r *Replica, capture func(*Heap) *T) (*T, error) {
 	r.machine.mu.Lock()
 	defer r.machine.mu.Unlock()
