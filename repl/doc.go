@@ -20,7 +20,8 @@
 //
 // The table shows the simplest form of each command. For example, an allocation that spans several companies (shards) uses
 // two-phase commit instead of MALLOC. `kill` and `revive` go to the launcher, which owns the nodes' processes. The shell of
-// `dmalloc up` runs in the launcher's process and calls it directly.
+// `dmalloc up` runs in the launcher's process and calls it directly. At a terminal, `t` calls Heap.DetailedTable instead
+// (memory/view.go).
 //
 // # From a line to its function
 //

@@ -27,6 +27,7 @@ func helpVerb() Verb {
 		More: "In an interactive shell, `h` shows the basic commands, and `h all` shows every command. Any other word is searched for in the help. " +
 			"You can abbreviate most commands to a unique prefix. A ';' ends a command and # starts a comment, except in commands that take the rest of the line as text. " +
 			"The help for an error code explains what it means, whether anything was changed, and what to do next.",
+		Brief:    "`h` shows the basic commands, and `h all` shows every command. Any other word is searched for in the help.",
 		Examples: []string{"h", "h w", "h kv put", "h company", "h transactions", "h topics", "h errors", "h unavailable"},
 	}
 }
@@ -76,7 +77,7 @@ func (s *Shell) help(c *Call) (Result, error) {
 	case 0:
 		return helpUnknown(subject, width)
 	case 1:
-		return found[0].help(c.Args[1:], width)
+		return found[0].help(c.Args[1:], width, s.screenRows())
 	}
 	return Result{}, ambiguous(c.Args[0].Text, found)
 }
@@ -125,7 +126,8 @@ func commandsResult(all []*Verb) Result {
 }
 
 // help is `h COMMAND` and `h COMMAND SUBCOMMAND`. Other arguments are ignored, so `h` can be put before a whole command line.
-func (v *Verb) help(args []Word, width int) (Result, error) {
+// rows is the space on the screen, or 0 if there is no limit.
+func (v *Verb) help(args []Word, width, rows int) (Result, error) {
 	if names := v.subcommandNames(); len(args) > 0 {
 		advice := (&Command{Verb: v, Args: args}).suggestSubcommand()
 		switch {
@@ -144,7 +146,19 @@ func (v *Verb) help(args []Word, width int) (Result, error) {
 		r.Fields = append(r.Fields, Field{"topic", t.summary()})
 	}
 	r.Text = fold(v.page(), width)
+	if tooLong := rows > 0 && strings.Count(r.Text, "\n") > rows; tooLong && v.Brief != "" {
+		r.Text = v.briefPage(width)
+	}
 	return r, nil
+}
+
+// screenRows returns how many rows of an interactive shell's screen are left between two prompts. It returns 0 for a script.
+func (s *Shell) screenRows() int {
+	_, height := terminalSize(s.Options.Out)
+	if !s.Options.Interactive || height == 0 {
+		return 0
+	}
+	return max(height-2, 1)
 }
 
 // only returns a copy of the command that is reduced to the forms and examples of one subcommand.
@@ -202,6 +216,23 @@ func (v *Verb) page() string {
 		fmt.Fprintf(&b, "%s  %s\n", examplesBegin, strings.Join(v.Examples, "\n  "))
 	}
 	return b.String()
+}
+
+// briefPage is the help of one command for a small screen. It has all forms, arguments and examples, but less prose.
+func (v *Verb) briefPage(width int) string {
+	var forms [][]string
+	for i, usage := range v.usages(v.Forms) {
+		forms = append(forms, []string{usage, v.describe(i)})
+	}
+
+	var b strings.Builder
+	fmt.Fprintf(&b, "\n%s\n\n", v.Brief)
+	for _, name := range slices.DeleteFunc(valueNames(v.Forms), isLiteral) { // the line of its form explains a literal word
+		fmt.Fprintf(&b, "  %s: %s\n", name, values[name])
+	}
+	fmt.Fprintf(&b, "\nExamples: %s\n", codes(v.Examples))
+	fmt.Fprintf(&b, "Full text: docs/reference/commands.md#%s\n", v.Name)
+	return twoColumns(forms, width) + tty.Fold(b.String(), width)
 }
 
 // topicSummary is a topic in JSON.

@@ -43,9 +43,13 @@ func sharedValues() []string {
 		}
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(uses)), func(name string) bool {
-		isLiteral := name == strings.ToLower(name) && !strings.HasPrefix(name, "--")
-		return uses[name] < 2 || isLiteral
+		return uses[name] < 2 || isLiteral(name)
 	})
+}
+
+// isLiteral reports whether a token is typed as it stands, and is neither a placeholder nor an option.
+func isLiteral(name string) bool {
+	return name == strings.ToLower(name) && !strings.HasPrefix(name, "--")
 }
 
 func describeValue(b *strings.Builder, name string) {

@@ -14,6 +14,7 @@ type Listing[T any] struct {
 	Right   []bool
 	Row     func(T) []string
 	Show    func(column, cell string) string // formats a cell of the table; may be nil
+	Paint   func(column, cell string) string // colors a cell of the table; nil means Shell.Paint
 }
 
 // Stream prints a list, and returns the number of its items. each produces the list by calling do for every item. A table or CSV is
@@ -57,7 +58,10 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 		end = w.Flush
 
 	default:
-		t := &streamedTable{columns: l.Columns, right: l.Right, show: l.Show, sh: s}
+		t := &streamedTable{columns: l.Columns, right: l.Right, show: l.Show, paint: l.Paint, sh: s}
+		if t.paint == nil {
+			t.paint = s.Paint
+		}
 		r.Printed = true
 		add = func(x T) error { return t.add(l.Row(x)) }
 		end = func() error {
@@ -84,21 +88,26 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 	return r, n, nil
 }
 
-// streamedTable is a table of unknown length. The first page determines the column widths.
+// streamedTable is a table of unknown length. The first page determines the column widths. On a terminal, a later row
+// that would not fit begins a new first page, with its own header and widths.
 type streamedTable struct {
 	sh      *Shell
 	columns []string
 	right   []bool
 	show    func(column, cell string) string
+	paint   func(column, cell string) string
+	width   int        // of the terminal when the first page was printed, or 0
 	rows    [][]string // the first page, until it is printed
 	widths  []int      // of the columns; nil until then
 }
 
 func (g *streamedTable) add(row []string) error {
 	format.ShowCells(row, g.columns, g.show)
-	if g.widths != nil {
+	if g.widths != nil && g.fits(row) {
 		return format.WriteRow(g.sh.Console, row, g.widths, g.right)
 	}
+
+	g.widths = nil
 	g.rows = append(g.rows, row)
 	if len(g.rows) == PageRows {
 		return g.printFirstPage()
@@ -106,11 +115,24 @@ func (g *streamedTable) add(row []string) error {
 	return nil
 }
 
+// fits reports whether a row fits the terminal in the columns of the first page.
+func (g *streamedTable) fits(row []string) bool {
+	if g.width == 0 {
+		return true
+	}
+	widths := format.Widths(g.columns, [][]string{row})
+	for j := range widths {
+		widths[j] = max(widths[j], g.widths[j])
+	}
+	return format.Overhang(widths, g.width) <= 0
+}
+
 func (g *streamedTable) printFirstPage() error {
+	g.width = g.sh.Console.Width()
 	g.widths = format.Widths(g.columns, g.rows)
 	rows := g.rows
 	g.rows = nil
-	return format.WriteTable(g.sh.Console, g.columns, rows, g.right, g.sh.Console.Width(), g.sh.Paint)
+	return format.WriteTable(g.sh.Console, g.columns, rows, g.right, g.width, g.paint)
 }
 
 func (g *streamedTable) end() error {
@@ -131,6 +153,11 @@ func (s *Shell) OnTerminal(show func(column, cell string) string) func(column, c
 		return show
 	}
 	return nil
+}
+
+// ForPeople reports whether results go to a terminal as text or tables. Only then may a command show more, or less, than a script gets.
+func (s *Shell) ForPeople() bool {
+	return s.Output == "table" && s.Console.Width() > 0
 }
 
 // PageRows is how many rows of a listing are requested at once.

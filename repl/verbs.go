@@ -22,6 +22,7 @@ type Verb struct {
 	Does           string   // one line, an imperative phrase
 	Each           []string // what each form does, a line each; nil if Does covers them
 	More           string   // further text for the help and the manual
+	Brief          string   // replaces More on a screen that is too small for the whole help; every basic command with a long help has it
 	Examples       []string
 	Run            func(s *Shell, c *Call) (Result, error)
 	Effects        []Effect // what it changes: one element for each form, or one for all

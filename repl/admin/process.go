@@ -39,6 +39,8 @@ func processVerbs() []repl.Verb {
 				"majority. With --for, the launcher revives the node after DURATION. --power simulates a power failure: " +
 				"writes that the node has not synced to disk are dropped or torn. `kill all --power` restarts the nodes " +
 				"after DURATION (default 1s) and waits until they have caught up. To shut the cluster down, use `exit`.",
+			Brief: "Waits until the node's companies have new leaders. The shell asks first if a company would lose its " +
+				"majority. `revive` restarts the node.",
 			Examples: []string{
 				"kill 2",
 				"kill leader",
@@ -59,6 +61,7 @@ func processVerbs() []repl.Verb {
 			More: "A node cannot catch up in a company that has no majority; the command names such companies. --wipe moves " +
 				"the node's files aside, to node-ID.lost-N, which you can delete; the cluster never uses them again. It is " +
 				"refused while the directory has no majority. An interactive shell asks for confirmation first.",
+			Brief:    "A node cannot catch up in a company that has no majority; the command names such companies.",
 			Examples: []string{"revive 2", "revive all", "revive 2 --wipe --yes"},
 		},
 		{

@@ -2,6 +2,7 @@ package memory
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -29,6 +30,7 @@ func heapVerbs() []repl.Verb {
 			Does:     "list allocations with their sizes and blocks",
 			Each:     []string{"list allocations with their sizes and blocks", "list the allocations stored in one company", "list the allocations stored on one node"},
 			More:     "Each block is shown with its company and the nodes that store it, and leased allocations with their holders. The list starts at ADDRESS and has at most COUNT rows. A single number that is too small to be an address is read as COUNT. Long lists are printed as they arrive.",
+			Brief:    "Lists at most COUNT allocations from ADDRESS on, and the holes between them. Owners that are down are in [brackets]. The rows of an unavailable company are the last known ones, and are marked as (old).",
 			Examples: []string{"t", "t 20", "t 0x500000001000 50", "t company 1", "t node 0"},
 		},
 		{
@@ -41,6 +43,7 @@ func heapVerbs() []repl.Verb {
 			Does:     "allocate SIZE bytes and print the address",
 			Each:     []string{"allocate SIZE bytes and print the address", "allocate SIZE bytes and name the allocation"},
 			More:     "New memory is filled with zeros. _ then stands for its address; if the allocation fails, _ is unset. You can use the name in place of an ADDRESS, in any shell; see `name`. --acks overrides the cluster's setting for this allocation: with `--acks all`, a write is acknowledged when every owner has stored it, and with `--acks majority`, when a majority has.",
+			Brief:    "New memory is filled with zeros. You can then use _ or the name as its ADDRESS. --acks is either a majority of the owners, or all of them.",
 			Examples: []string{"m 100", "m 4k", "m 1MiB", "m 100 as buffer", "m 100 --acks all"},
 		},
 		{
@@ -300,7 +303,7 @@ type filter struct {
 	limit   int // 0 means all
 	company *message.CompanyID
 	node    *message.NodeID
-	onPage  func([]message.Allocation) // sees each page of results (not of memory) before it is filtered; may be nil
+	onPage  func([]message.Allocation) // sees each page of results (not of memory), without old rows, before it is filtered; may be nil
 }
 
 // parseFilter parses the arguments of `t`.
@@ -360,8 +363,27 @@ func (f filter) selects(company message.CompanyID, owners []message.NodeID) bool
 	return inCompany && onNode
 }
 
-// eachAllocation calls do for every allocation that matches f. Each request has its own timeout, because a page may need many companies.
+// tableFunc lists a page of allocations, like Heap.Table.
+type tableFunc func(ctx context.Context, from message.Addr, limit int) ([]client.DetailedAllocation, error)
+
+// plainTable returns the tableFunc whose rows have no details.
+func plainTable(s *repl.Shell) tableFunc {
+	return func(ctx context.Context, from message.Addr, limit int) ([]client.DetailedAllocation, error) {
+		page, err := s.Heap.Table(ctx, from, limit)
+		return format.Map(page, func(a message.Allocation) (row client.DetailedAllocation) {
+			row.Allocation = a
+			return row
+		}), err
+	}
+}
+
+// eachAllocation calls do for every allocation that matches f.
 func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Allocation) error) error {
+	return eachRow(c, plainTable(s), f, func(a client.DetailedAllocation) error { return do(a.Allocation) })
+}
+
+// eachRow calls do for every row of table that matches f. Each request has its own timeout, because a page may need many companies.
+func eachRow(c *repl.Call, table tableFunc, f filter, do func(client.DetailedAllocation) error) error {
 	// Tell the listing which companies matter, so that an outage of the others does not make it incomplete.
 	l := listing.From(c.Ctx)
 	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
@@ -372,16 +394,16 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 		if f.limit > 0 && f.company == nil && f.node == nil { // without a filter every row counts, so fetch no more than is needed
 			limit = min(limit, f.limit-listed)
 		}
-		page, err := s.Heap.Table(c.Ctx, from, limit)
+		page, err := table(c.Ctx, from, limit)
 		if err != nil {
 			return err
 		}
 		if f.onPage != nil {
-			f.onPage(page)
+			f.onPage(currentAllocations(page))
 		}
 
 		for _, a := range page {
-			if !f.wants(a) {
+			if !f.wants(a.Allocation) {
 				continue
 			}
 			if err := do(a); err != nil {
@@ -422,7 +444,6 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	leases, leasesErr := fetchLeases(s, c)
 	l := repl.Listing[allocationRow]{
 		Name:    "allocation",
 		Columns: tableColumns,
@@ -430,9 +451,22 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Show:    s.SizeColumn(),
 		Row:     func(a allocationRow) []string { return tableRow(s, a.Allocation) },
 	}
+	table := plainTable(s)
+	view, err := newHeapView(s, c, f) // first, because it spares the other requests from waiting for what is down
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if view != nil {
+		table = view.heap.DetailedTable
+		l.Row = view.cells
+		l.Paint = view.paint
+	}
+
+	leases, leasesErr := fetchLeases(s, c)
 	if len(leases.all) > 0 {
-		l.Columns = append(slices.Clone(tableColumns), "leases")
-		l.Row = func(a allocationRow) []string { return append(tableRow(s, a.Allocation), leaseSummary(a.Leases)) }
+		otherCells := l.Row
+		l.Columns = append(slices.Clone(l.Columns), "leases")
+		l.Row = func(a allocationRow) []string { return append(otherCells(a), leaseSummary(a.Leases)) }
 	}
 
 	// Names are fetched for one page of allocations at a time.
@@ -445,27 +479,46 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		l.Row = func(a allocationRow) []string { return append(otherCells(a), a.nameText()) }
 	}
 
+	var count int
 	var bytes uint64
-	r, n, err := repl.Stream(s, l, func(do func(allocationRow) error) error {
-		return eachAllocation(s, c, f, func(a message.Allocation) error {
-			s.SetListedAddress(a.Address)
+	r, _, err := repl.Stream(s, l, func(do func(allocationRow) error) error {
+		return eachRow(c, table, f, func(a client.DetailedAllocation) error {
+			count++
 			bytes += a.Size
-			a.Blocks = format.Blocks(a)
-			leasesErr = cmp.Or(leasesErr, leases.check(a)) // keeps the first reason why leases may be missing
-			name := names[a.Address]
-			return do(allocationRow{
-				Allocation:  a,
-				Name:        name,
-				NameUnknown: name == "" && namesErr != nil,
-				Leases:      leases.overlapping(a),
-			})
+			a.Blocks = format.Blocks(a.Allocation)
+			row := allocationRow{Allocation: a.Allocation, Name: a.Name, old: a.Old != nil}
+			if !row.old { // `_` must not stand for an allocation that may be gone
+				s.SetListedAddress(a.Address)
+				leasesErr = cmp.Or(leasesErr, leases.check(a.Allocation)) // keeps the first reason why leases may be missing
+				row.Name = cmp.Or(names[a.Address], a.Name)
+				row.NameUnknown = row.Name == "" && namesErr != nil
+				row.Leases = leases.overlapping(a.Allocation)
+			}
+
+			if view == nil {
+				return do(row)
+			}
+			return view.show(a, row, do)
 		})
 	})
 
 	if err == nil && s.Output == "table" {
-		r.Note = plural.Count(n, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(leasesErr)
+		r.Note = plural.Count(count, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(leasesErr)
+		if view != nil {
+			r.Note += view.notes()
+		}
 	}
 	return r, err
+}
+
+// currentAllocations returns the allocations of a page that are not old.
+func currentAllocations(page []client.DetailedAllocation) (all []message.Allocation) {
+	for _, a := range page {
+		if a.Old == nil {
+			all = append(all, a.Allocation)
+		}
+	}
+	return all
 }
 
 // totalScope qualifies the total of an incomplete listing.

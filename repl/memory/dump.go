@@ -34,6 +34,7 @@ func dumpVerb() repl.Verb {
 			"dump all allocations",
 		},
 		More:     "Repeated lines are shown as a single *. With FILE, the dump is written to that file.",
+		Brief:    "Repeated lines are shown as a single *. With FILE, the dump is written to that file.",
 		Examples: []string{"d 0x500000001000", "d _ dump.txt", "d net"},
 	}
 }

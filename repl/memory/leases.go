@@ -104,6 +104,10 @@ type allocationRow struct {
 	Name        string          `json:"name,omitempty"`
 	NameUnknown bool            `json:"name_unknown,omitempty"`
 	Leases      []message.Lease `json:"leases,omitempty"`
+
+	// Only a terminal shows such rows (view.go).
+	hole bool // the row is a hole, and has only an address and a size
+	old  bool // its company is unavailable, and this is what was last known
 }
 
 func (a allocationRow) nameText() string {

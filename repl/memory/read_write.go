@@ -37,6 +37,7 @@ func writeVerb() repl.Verb {
 			"write a file, or its first SIZE bytes",
 		},
 		More:     "Nothing is written if the data does not fit in the allocation, or is shorter than SIZE. A number after ADDRESS is always a size, so write ./123 for a file named 123. With -c, an unquoted ';' ends DATA. If the result says \"(write-back)\", the data is only in the lease holder's cache until `sync` flushes it.",
+		Brief:    "Nothing is written if the data does not fit in the allocation, or is shorter than SIZE. A number after ADDRESS is always a size.",
 		Examples: []string{"w 0x500000001000 5 hello", "w _+16 11 hello world", "w _ ./photo.png", `w _ "a name with spaces" 4k`},
 	}
 }
@@ -56,6 +57,7 @@ func readVerb() repl.Verb {
 			"read into a file (default: to the end)",
 		},
 		More:     "Text is printed as it is. Binary data, and any read of more than 4 MiB, is printed as a hex dump. Without SIZE, the read continues to the end of the allocation, and text is printed without the zero bytes that follow it. An existing file is replaced only after all the data has been read.",
+		Brief:    "Text is printed as it is, and binary data as a hex dump. Without SIZE, the read continues to the end of the allocation. An existing file is replaced only after all the data has been read.",
 		Examples: []string{"r 0x500000001000 5", "r _", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"},
 	}
 }

@@ -2,6 +2,7 @@ package format
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,7 +27,7 @@ func Plain(v any) string {
 	case float64:
 		return strconv.FormatFloat(v, 'f', -1, 64)
 	case []message.Block:
-		return blocksWith(v, func(n uint64) string { return strconv.FormatUint(n, 10) }) // like BlocksText, with sizes in bytes
+		return blocksWith(v, func(n uint64) string { return strconv.FormatUint(n, 10) }, List)
 	case fmt.Stringer:
 		return v.String()
 	}
@@ -43,12 +44,17 @@ func List[T fmt.Stringer](xs []T) string {
 }
 
 // BlocksText shows a block as "company 1 on 0,1,2". If there are several, it also shows their sizes.
-func BlocksText(blocks []message.Block) string { return blocksWith(blocks, message.SizeText) }
+func BlocksText(blocks []message.Block) string { return BlocksOn(blocks, List) }
 
-func blocksWith(blocks []message.Block, size func(uint64) string) string {
+// BlocksOn is BlocksText with a function that formats the owners of a block.
+func BlocksOn(blocks []message.Block, owners func([]message.NodeID) string) string {
+	return blocksWith(blocks, message.SizeText, owners)
+}
+
+func blocksWith(blocks []message.Block, size func(uint64) string, owners func([]message.NodeID) string) string {
 	out := make([]string, len(blocks))
 	for i, b := range blocks {
-		out[i] = "company " + b.Company.String() + " on " + List(b.Nodes)
+		out[i] = "company " + b.Company.String() + " on " + owners(b.Nodes)
 		if len(blocks) > 1 {
 			out[i] = size(b.Size) + " in " + out[i]
 		}
@@ -62,6 +68,27 @@ func NonNil[T any](xs []T) []T {
 		return []T{}
 	}
 	return xs
+}
+
+// GroupBy yields the elements of list that have the same key, in the order in which the keys first appear.
+func GroupBy[T any, K comparable](list []T, key func(T) K) iter.Seq2[K, []T] {
+	var keys []K
+	groups := map[K][]T{}
+	for _, x := range list {
+		k := key(x)
+		if groups[k] == nil {
+			keys = append(keys, k)
+		}
+		groups[k] = append(groups[k], x)
+	}
+
+	return func(yield func(K, []T) bool) {
+		for _, k := range keys {
+			if !yield(k, groups[k]) {
+				return
+			}
+		}
+	}
 }
 
 // Map applies f to each element of list.
