@@ -35,8 +35,12 @@ func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+	text := statusText
+	if s.ForPeople() {
+		text = briefStatusText
+	}
 	result := repl.Result{
-		Text:    tty.Fold(statusText(r), s.Console.Width()),
+		Text:    tty.Fold(text(r), s.Console.Width()),
 		Columns: []string{"what", "id", "state", "missing", "revive", "why"},
 		Rows:    statusRows(r),
 		Fields: []repl.Field{
@@ -62,20 +66,32 @@ func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // statusText formats a report: the verdict, the settings, and then the problems.
 func statusText(r health.Report) string {
 	var b strings.Builder
-	if r.Partial != "" {
-		fmt.Fprintln(&b, format.Escape(r.Partial, false))
-	}
-	fmt.Fprintf(&b, "%s\n\n", format.Escape(r.Verdict, false))
+	writeVerdict(&b, r, r.Verdict)
 	writeSettings(&b, r)
 	writeUnhealthy(&b, r)
-
-	for _, text := range r.Warnings {
-		fmt.Fprintf(&b, "warning: %s\n", format.Escape(text, false))
-	}
-	for _, f := range r.Faults {
-		fmt.Fprintf(&b, "injected fault: %s%s; run `%s` to end it\n", format.Escape(f.Fault, false), format.TimeLeft(f), f.Ends())
-	}
+	writeHealthyCount(&b, r)
+	writeWarnings(&b, r.Warnings)
+	writeFaults(&b, r.Faults)
 	return b.String()
+}
+
+func writeVerdict(b *strings.Builder, r health.Report, verdict string) {
+	if r.Partial != "" {
+		fmt.Fprintln(b, format.Escape(r.Partial, false))
+	}
+	fmt.Fprintf(b, "%s\n\n", format.Escape(verdict, false))
+}
+
+func writeWarnings(b *strings.Builder, warnings []string) {
+	for _, text := range warnings {
+		fmt.Fprintf(b, "warning: %s\n", format.Escape(text, false))
+	}
+}
+
+func writeFaults(b *strings.Builder, faults []health.Fault) {
+	for _, f := range faults {
+		fmt.Fprintf(b, "injected fault: %s%s; run `%s` to end it\n", format.Escape(f.Fault, false), format.TimeLeft(f), f.Ends())
+	}
 }
 
 // writeSettings writes the cluster's identity and settings, and the state of its snapshots and backups.
@@ -101,44 +117,59 @@ func writeSettings(b *strings.Builder, r health.Report) {
 	b.WriteString(r.Backup.Text())
 }
 
-// writeUnhealthy writes a table of the nodes, companies and registers that have problems, and then counts the healthy ones.
+// writeUnhealthy writes a table of the nodes, companies and registers that have problems.
 func writeUnhealthy(b *strings.Builder, r health.Report) {
 	w := tabwriter.NewWriter(b, 0, 0, 2, ' ', 0)
-	healthyNodes := 0
 	for _, n := range r.Nodes {
-		problems := nodeProblems(n)
-		if problems == "" {
-			healthyNodes++
-			continue
+		if problems := nodeProblems(n); problems != "" {
+			fmt.Fprintf(w, "node %s\t%s\t%s\n", n.ID, n.State, problems)
 		}
-		fmt.Fprintf(w, "node %s\t%s\t%s\n", n.ID, n.State, problems)
 	}
-
-	healthyCompanies := 0
 	for _, x := range r.Companies {
-		if x.State == health.Healthy {
-			healthyCompanies++
-			continue
+		if x.State != health.Healthy {
+			fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, format.List(x.Owners), format.Escape(x.Why, false))
 		}
-		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, format.List(x.Owners), format.Escape(x.Why, false))
 	}
-
-	// NoneSeen means that no reachable node stores a register, so the cluster probably does not use any.
-	registers := r.Registers
-	if registers.NoneSeen && registers.Unavailable > 0 {
-		fmt.Fprintf(w, "registers\tunknown\tthe reachable nodes store none; any that were written have no quorum\n")
-	} else if registers.State != health.Healthy && !registers.NoneSeen {
-		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n",
-			registers.State, plural.Count(registers.Shards, "shard"), registers.Unavailable, registers.Degraded,
-			format.List(registers.Down))
-	}
-	if registers.Moving && !registers.Unused() {
-		fmt.Fprintf(w, "registers\tmoving\tto other nodes (epoch %d)\n", registers.Epoch)
+	for _, p := range registerProblems(r.Registers) {
+		fmt.Fprintf(w, "registers\t%s\t%s\n", p.state, p.why)
 	}
 	_ = w.Flush() // a strings.Builder cannot fail
+}
 
+// problem is the state of something that is not healthy, and the details.
+type problem struct{ state, why string }
+
+// registerProblems returns nothing if the registers are healthy or unused.
+func registerProblems(r health.Registers) (all []problem) {
+	// NoneSeen means that no reachable node stores a register, so the cluster probably does not use any.
+	if r.NoneSeen && r.Unavailable > 0 {
+		all = append(all, problem{"unknown", "the reachable nodes store none; any that were written have no quorum"})
+	} else if r.State != health.Healthy && !r.NoneSeen {
+		why := fmt.Sprintf("%s: %d without a quorum, %d under-replicated; missing nodes: %s",
+			plural.Count(r.Shards, "shard"), r.Unavailable, r.Degraded, format.List(r.Down))
+		all = append(all, problem{string(r.State), why})
+	}
+	if r.Moving && !r.Unused() {
+		all = append(all, problem{"moving", fmt.Sprintf("to other nodes (epoch %d)", r.Epoch)})
+	}
+	return all
+}
+
+// writeHealthyCount counts the nodes and companies that have no problem.
+func writeHealthyCount(b *strings.Builder, r health.Report) {
+	var nodes, companies int
+	for _, n := range r.Nodes {
+		if nodeProblems(n) == "" {
+			nodes++
+		}
+	}
+	for _, x := range r.Companies {
+		if x.State == health.Healthy {
+			companies++
+		}
+	}
 	fmt.Fprintf(b, "%d of %s and %d of %d companies are healthy (the directory is company 0)\n",
-		healthyNodes, plural.Count(len(r.Nodes), "node"), healthyCompanies, len(r.Companies))
+		nodes, plural.Count(len(r.Nodes), "node"), companies, len(r.Companies))
 }
 
 // nodeProblems describes the problems of a node, or returns "" if it is healthy.

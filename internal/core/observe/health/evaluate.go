@@ -351,13 +351,28 @@ func (ev *evaluator) verdict(needs []need) {
 		parts = append(parts, failing...)
 	}
 
-	if r.State == Healthy {
-		r.Verdict = ev.healthyVerdict()
-	} else {
-		r.Verdict = string(r.State) + ": " + strings.Join(parts, ", ")
+	advice := ev.advice(sets, troubled.lost, len(starting) > 0)
+	r.Verdict = ev.summary(parts) + advice
+	if faults := DescribeFaults(ev.v.Faults, nil); faults != "" {
+		r.Verdict += "; " + InjectedPrefix + faults
 	}
-	ev.appendAdvice(sets, troubled.lost, len(starting) > 0)
+
+	if len(parts) > 1 && parts[0] == ev.unreachable() {
+		parts = parts[1:]
+	}
+	r.headline = ev.summary(parts) + advice
 }
+
+// summary returns the verdict up to its advice. parts are the reasons why the cluster is not healthy.
+func (ev *evaluator) summary(parts []string) string {
+	if ev.report.State == Healthy {
+		return ev.healthyVerdict()
+	}
+	return string(ev.report.State) + ": " + strings.Join(parts, ", ")
+}
+
+// unreachable returns the part that names the nodes that do not answer, other than those that are still starting.
+func (ev *evaluator) unreachable() string { return nodesAre(ev.unanswering(false)) + " unreachable" }
 
 // healthyVerdict returns the verdict of a healthy cluster.
 func (ev *evaluator) healthyVerdict() string {
@@ -378,31 +393,29 @@ func (ev *evaluator) healthyVerdict() string {
 	return text
 }
 
-// appendAdvice adds to the verdict what the user can do. sets are the alternative sets of nodes to bring back, and lost are the
-// companies without a majority.
-func (ev *evaluator) appendAdvice(sets [][]message.NodeID, lost []message.CompanyID, someStarting bool) {
+// advice returns the clauses of the verdict that say what the user can do. sets are the alternative sets of nodes to bring back, and
+// lost are the companies without a majority.
+func (ev *evaluator) advice(sets [][]message.NodeID, lost []message.CompanyID, someStarting bool) (text string) {
 	r := &ev.report
 	if len(sets) > 0 {
-		r.Verdict += "; " + restartAdvice(sets, ev.states, ev.v.Faults)
+		text += "; " + restartAdvice(sets, ev.states, ev.v.Faults)
 		if !r.Exact && len(sets) == 1 {
-			r.Verdict += " (fewer nodes may be enough)"
+			text += " (fewer nodes may be enough)"
 		}
 
 		// Without a launcher, a node that has lost its data looks like one that is down.
 		stateUnknown := func(n message.NodeID) bool { return ev.states[n] == unknown }
 		if !someStarting && slices.ContainsFunc(sets[0], stateUnknown) {
-			r.Verdict += ev.dataLossAdvice(lost)
+			text += ev.dataLossAdvice(lost)
 		}
 	} else if r.State == Unavailable && (len(lost) > 0 || r.Registers.Unavailable > 0) {
-		r.Verdict += "; restarting nodes will not help; see the reason given for each company"
+		text += "; restarting nodes will not help; see the reason given for each company"
 	}
 
 	if dead := ev.died(); len(dead) > 0 && r.State == Degraded {
-		r.Verdict += "; " + restartAdvice([][]message.NodeID{dead}, ev.states, ev.v.Faults)
+		text += "; " + restartAdvice([][]message.NodeID{dead}, ev.states, ev.v.Faults)
 	}
-	if faults := DescribeFaults(ev.v.Faults, nil); faults != "" {
-		r.Verdict += "; " + InjectedPrefix + faults
-	}
+	return text
 }
 
 // dataLossAdvice returns a clause that says what to do if the unreachable nodes cannot return, or "".
@@ -522,7 +535,7 @@ func (ev *evaluator) noLeaderReason(ids ...message.CompanyID) string {
 func (ev *evaluator) degradedReasons(t troubledCompanies) (parts []string) {
 	quiet := ev.unanswering(false) // without the nodes that are still starting
 	if len(quiet) > 0 {
-		parts = append(parts, nodesAre(quiet)+" unreachable")
+		parts = append(parts, ev.unreachable())
 	}
 
 	var subjects []string

@@ -21,8 +21,12 @@ func (ev *evaluator) warnPartitions() {
 			living = append(living, n.ID)
 		}
 	}
+	injected := CutBy(ev.v.Faults, len(ev.d.Nodes)) // ev.cuts also has the links that a lost relay cuts
 	if groups := connectedGroups(living, ev.cuts); len(groups) > 1 {
 		ev.warnPartition("%s are partitioned from each other", describeGroups(groups))
+		if len(connectedGroups(living, injected)) == len(groups) {
+			ev.markEcho()
+		}
 		return
 	}
 
@@ -58,12 +62,17 @@ func (ev *evaluator) warnPartitions() {
 		switch {
 		case len(cut) > 0:
 			ev.warnPartition("node %s and %s cannot reach each other", n.ID, nodes(cut))
+			unexplained := func(x message.NodeID) bool { return !injected.separates(n.ID, x) }
+			if !slices.ContainsFunc(cut, unexplained) {
+				ev.markEcho()
+			}
 		case n.Answers && (n.Detector == "suspect" || n.Detector == "dead"):
 			why := "its links may be slow or cut"
 			if up := ev.v.Statuses[n.ID].UptimeMS; up > 0 && up < newsSpreadsMS {
 				why = "it has only just started"
 			}
 			ev.warn("node %s is responding, but the failure detector reports it as %s: %s", n.ID, n.Detector, why)
+			ev.markEcho()
 		}
 	}
 }
@@ -84,6 +93,12 @@ func (ev *evaluator) cutByProbes() {
 			}
 		}
 	}
+}
+
+// markEcho records that the last warning repeats an injected fault or the state of a node.
+func (ev *evaluator) markEcho() {
+	r := &ev.report
+	r.echoes = append(r.echoes, r.Warnings[len(r.Warnings)-1])
 }
 
 func (ev *evaluator) warnPartition(format string, args ...any) {

@@ -1,8 +1,10 @@
 package health
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"dmalloc/message"
@@ -85,10 +87,20 @@ type Report struct {
 	// Backup is nil if no snapshots are scheduled. Warnings mentions its failures, too.
 	Backup *Backup `json:"backup,omitempty"`
 
+	headline  string   // see Headline
+	echoes    []string // see OtherWarnings
 	shortages []shortage
 	drained   []message.NodeID    // leaving nodes that have no replica left
 	unplaced  []message.CompanyID // see ring.Unplaced
 	stranded  []message.NodeID    // leaving nodes that own one of those
+}
+
+// Headline is the verdict for a view that lists the unreachable nodes and the injected faults itself. It omits those.
+func (r Report) Headline() string { return cmp.Or(r.headline, r.Verdict) }
+
+// OtherWarnings returns the warnings for such a view: those that repeat neither an injected fault nor the state of a node.
+func (r Report) OtherWarnings() []string {
+	return slices.DeleteFunc(slices.Clone(r.Warnings), func(w string) bool { return slices.Contains(r.echoes, w) })
 }
 
 // Cluster summarizes the cluster's configuration.

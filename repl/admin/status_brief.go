@@ -1,0 +1,125 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
+	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+)
+
+// briefStatusText formats a report for a terminal. It states each fault once, with the command that ends it, and then the effects.
+// Nodes or companies with the same problem share a line, so the length hardly depends on the size of the cluster.
+func briefStatusText(r health.Report) string {
+	var b strings.Builder
+	writeVerdict(&b, r, r.Headline())
+	writeSettings(&b, r)
+	if r.State != health.Healthy {
+		b.WriteString("\n")
+	}
+
+	writeNodeGroups(&b, r)
+	writeFaults(&b, slices.DeleteFunc(slices.Clone(r.Faults), func(f health.Fault) bool {
+		return isStatedElsewhere(f, r)
+	}))
+	writeCompanyGroups(&b, r)
+	for _, p := range registerProblems(r.Registers) {
+		fmt.Fprintf(&b, "registers: %s, %s\n", p.state, p.why)
+	}
+	writeHealthyCount(&b, r)
+	writeWarnings(&b, r.OtherWarnings())
+	return b.String()
+}
+
+// isStatedElsewhere reports whether the line of a node or a company states an injected fault.
+func isStatedElsewhere(f health.Fault, r health.Report) bool {
+	if _, isHold := health.HeldBy([]health.Fault{f}); isHold {
+		return slices.ContainsFunc(r.Companies, func(c health.Company) bool { return c.Why == health.Held })
+	}
+	return slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return stops(f, n) })
+}
+
+// stops reports whether f is the `kill` or `pause` because of which a node is down.
+func stops(f health.Fault, n health.Node) bool {
+	killed := n.State == "dead" && f.Fault == "kill "+n.ID.String()
+	paused := n.State == "paused" && f.Fault == "pause "+n.ID.String()
+	return killed || paused
+}
+
+// nodeCondition is what nodes must have in common to share a line. The zero value is that of a node without a line.
+type nodeCondition struct {
+	text   string
+	remedy string // the command that brings such nodes back, without their IDs; may be empty
+}
+
+func writeNodeGroups(b *strings.Builder, r health.Report) {
+	for condition, nodes := range format.GroupBy(r.Nodes, func(n health.Node) nodeCondition { return conditionOf(n, r) }) {
+		if condition.text == "" {
+			continue
+		}
+		ids := format.Map(nodes, func(n health.Node) message.NodeID { return n.ID })
+		fmt.Fprintf(b, "%s: %s", format.NodesText(ids), condition.text)
+		if condition.remedy != "" {
+			fmt.Fprintf(b, "; run `%s %s`", condition.remedy, strings.Join(format.Map(ids, message.NodeID.String), " "))
+		}
+		b.WriteString("\n")
+	}
+}
+
+// conditionOf describes a node. It omits what the failure detectors say if a known fault explains that.
+func conditionOf(n health.Node, r health.Report) nodeCondition {
+	if i := slices.IndexFunc(r.Faults, func(f health.Fault) bool { return stops(f, n) }); i >= 0 {
+		left := format.TimeLeft(r.Faults[i])
+		if n.State == "paused" {
+			return nodeCondition{"paused" + left, "resume"}
+		}
+		return nodeCondition{"dead (killed" + left + ")", "revive"}
+	}
+
+	switch {
+	case n.State == "dead" || n.State == "paused":
+		return nodeCondition{text: n.State} // the verdict has the advice, which may be more than one command
+	case !n.Answers:
+		n.Detector = ""
+		return nodeCondition{text: nodeProblems(n)}
+	}
+
+	var problems []string
+	if suspected := n.Detector == "suspect" || n.Detector == "dead"; suspected && len(r.Partition) == 0 {
+		problems = append(problems, "responding, but reported as "+n.Detector+" by other nodes (just started, or slow or cut links)")
+	}
+	if n.CatchingUp {
+		problems = append(problems, "catching up, or waiting for a leader")
+	}
+	return nodeCondition{text: strings.Join(problems, "; ")}
+}
+
+func writeCompanyGroups(b *strings.Builder, r health.Report) {
+	for p, companies := range format.GroupBy(r.Companies, companyProblem) {
+		if p.state == string(health.Healthy) {
+			continue
+		}
+		ids := format.Map(companies, func(c health.Company) message.CompanyID { return c.ID })
+		fmt.Fprintf(b, "%s %s: %s, %s\n", plural.Noun(len(ids), "company"), format.List(ids), p.state, format.Escape(p.why, false))
+	}
+}
+
+// companyProblem describes a company without what is particular to it, such as its leader or the owners to revive.
+func companyProblem(c health.Company) problem {
+	why := c.Why
+	if why == health.Held {
+		return problem{string(c.State), why + "; run `raft release` to end that"}
+	}
+
+	onlyCutOff := c.State == health.Degraded && len(c.CutOff) > 0 && len(c.Missing)+len(c.Broken) == 0
+	if onlyCutOff {
+		why = fmt.Sprintf("%d of %d owners cut off from the leader", len(c.CutOff), len(c.Owners))
+	}
+	if advice := strings.LastIndex(why, "; "); advice >= 0 && len(c.Revive) > 0 { // the verdict has the advice for all companies
+		why = why[:advice]
+	}
+	return problem{string(c.State), why}
+}
