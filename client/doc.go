@@ -14,6 +14,7 @@
 //
 //	memory        Malloc MallocWith MallocNamed MakeBlock Free ReadAt WriteAt Write CompareAndSwap FetchAdd Lookup Table
 //	transactions  Atomically Begin Transact
+//	the shell     DetailedTable StatusForListing
 //	this client   Idempotent IdempotentAttempt Again InDoubt Home SetNotice SetTrace
 //
 // Every other method of Heap comes from an embedded type in a package below client. Programs import only this package, which
