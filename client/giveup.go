@@ -47,7 +47,7 @@ func (r *request) giveUp(ctx context.Context) error {
 		return message.Errorf(message.Timeout, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
 	case o.leased: // the code Leased promises that nothing was changed
 		return message.Errorf(message.Leased, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
-	case r.route.hasOnlyNode():
+	case r.route.hasOnlyNode(): // only the lease holder could serve it
 		return r.explainHold(r.giveUpHolder(ctx, state), state)
 	}
 	return r.explainHold(r.giveUpCompany(ctx, silent, state), state)

@@ -159,8 +159,10 @@ type Heap struct {
 	commitPoint *idempotency.CommitPoint // set if this Heap makes a keyed change of the directory
 	parent      *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
 
-	transfers recentTransfers
-	lastRows  rememberedRows
+	progress idempotency.Progress // how many attempts at each transaction commitOnce has seen fail, so that it can skip them
+
+	transfers recentTransfers // lets a series of large reads or writes share one bounds check
+	lastRows  rememberedRows  // what a listing shows for a company that has become unavailable
 
 	// Shared with derived Heaps.
 	latency    *latencies

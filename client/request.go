@@ -207,7 +207,7 @@ func (r *request) run(ctx context.Context) result {
 			return r.unanswered(ctx)
 		}
 		r.askAboutHold()
-		r.suspectOutage(ctx)
+		r.suspectOutage(ctx) // in a listing, find out in the background which companies are down
 
 		reply, outOfTime := r.backoff(ctx, round)
 		if reply != nil {

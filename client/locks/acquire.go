@@ -236,7 +236,8 @@ func (a *acquisition) handleFailure(ctx context.Context, reply *message.Message,
 		return Info{}, err
 	}
 
-	// A keyed request leaves the lock for its retry, so it only has to be removed from the leader's queue.
+	// Without a reply, the request may have taken the lock, or may still be queued at the leader and take it later. An unkeyed
+	// acquisition must undo both. A keyed one leaves the lock for its retry, and only has to get out of the leader's queue.
 	outcomeUnknown := reply == nil && !hold.IsRefusal(err)
 	mayBeQueued := delay > 0
 	if outcomeUnknown && (!a.keyed || mayBeQueued) {

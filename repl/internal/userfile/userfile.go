@@ -84,7 +84,7 @@ func checkRegular(doing, name string, info os.FileInfo) error {
 }
 
 // ReplaceWithMode replaces a file atomically (REPL5), by writing a temporary file in the same directory and renaming it. It follows
-// symbolic links. An existing file keeps its permissions, unless mode is PrivateMode.
+// symbolic links. mode applies to a new file. An existing file keeps its permissions, unless mode is PrivateMode.
 func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) error {
 	keepMode := false
 	if info, err := os.Stat(name); err == nil {

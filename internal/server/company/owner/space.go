@@ -55,7 +55,8 @@ func (r *Replica) LocalRows(m *message.Message) (*message.Message, error) {
 	return captureHeap(r, func(h *Heap) *message.Message { return h.LocalRows(m) })
 }
 
-// captureHeap calls capture with exclusive access to the replica's state.
+// captureHeap calls capture with exclusive access to the replica's state. capture must be quick: it returns a view that the
+// caller scans without the lock.
 func captureHeap[T any](r *Replica, capture func(*Heap) *T) (*T, error) {
 	r.machine.mu.Lock()
 	defer r.machine.mu.Unlock()
