@@ -145,7 +145,9 @@ func faultList(s picture.State, letters int) []string {
 
 // describeNode returns the lines of a node's tooltip.
 func describeNode(n picture.Node) []string {
-	lines := []string{nodeName(n.ID) + " " + stateWord(n.State)}
+	const mostLines = 5
+	lines := make([]string, 0, mostLines)
+	lines = append(lines, nodeName(n.ID)+" "+stateWord(n.State))
 	if n.CatchingUp {
 		lines[0] += ", catching up"
 	}

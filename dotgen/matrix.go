@@ -139,15 +139,15 @@ func (m *matrix) nodeHead(n picture.Node) {
 		text += "<BR/>" + coloured(inkRed, m.wordOrSign(stateWord(n.State)))
 	}
 	about := strings.TrimSpace(strings.Join(describeNode(n), ", "))
-	// Graphviz shows a cell's TITLE as a tooltip only if the cell is a link, hence the empty HREF here and elsewhere.
-	link := attr("id", "node_"+n.ID.String()) + attr("TITLE", about) + `HREF="#"`
-	m.cell(fmt.Sprintf(`%s BORDER="0" WIDTH="%d"%s`, link, m.columnWidth(), fill), text)
+	width := strconv.Itoa(m.columnWidth())
+	// The HREF is there for the tooltip, as in titled.
+	m.cell(`id="node_`+n.ID.String()+`" TITLE="`+hint(about)+`" HREF="#" BORDER="0" WIDTH="`+width+`"`+fill, text)
 }
 
 // company draws the cells of a company's row.
 func (m *matrix) company(c picture.Company) {
-	id := attr("id", "company_"+c.ID.String())
-	m.cell(id+fmt.Sprintf(`BORDER="0" ALIGN="LEFT" HEIGHT="%d"`, m.rowHeight), companyName(c.ID))
+	height := strconv.Itoa(m.rowHeight)
+	m.cell(`id="company_`+c.ID.String()+`" BORDER="0" ALIGN="LEFT" HEIGHT="`+height+`"`, companyName(c.ID))
 	if m.hasColumns() {
 		m.marks(c)
 	} else {
@@ -191,7 +191,7 @@ func (m *matrix) marks(c picture.Company) {
 			text = m.wordOrSign(about)
 		}
 		title := companyName(c.ID) + " on " + nodeName(n.ID) + ": " + about
-		m.cell(attr("TITLE", title)+`HREF="#" BGCOLOR="`+fill+`"`, text)
+		m.cell(titled(title, fill), text)
 	}
 }
 
@@ -245,6 +245,9 @@ func (m *matrix) problem(c picture.Company) string {
 	maxLines := max(m.rowHeight/(size+3), 1)
 
 	ink, text := problemText(c)
+	if text == "" {
+		return ""
+	}
 	if len(wrapInto(text, letters, maxLines+1)) > maxLines {
 		text, _, _ = strings.Cut(text, "; ")
 	}
@@ -332,7 +335,7 @@ func (m *matrix) links() {
 					about = "direct"
 				}
 				title := fmt.Sprintf("%s to %s: %s", nodeName(from.ID), nodeName(to.ID), about)
-				m.cell(attr("TITLE", title)+`HREF="#" BGCOLOR="`+fill+`"`, text)
+				m.cell(titled(title, fill), text)
 			}
 		})
 	}

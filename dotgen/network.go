@@ -32,8 +32,7 @@ func writeNetwork(b *strings.Builder, s picture.State) {
 	links := drawnLinks(s)
 	n := network{state: s, states: states(s), at: placeNodes(s, links)}
 	for _, x := range s.Nodes {
-		fmt.Fprintf(b, "\tn%d [id=\"network_node_%[1]d\", label=<%s>, tooltip=%s, %s, pos=\"%s\"];\n",
-			x.ID, nodeLabel(x), tooltip(describeNode(x)...), nodeStyle(x), n.at[x.ID])
+		n.writeNode(b, x)
 	}
 
 	// A link's style depends on how many others have the same kind of fault.
@@ -53,13 +52,23 @@ func writeNetwork(b *strings.Builder, s picture.State) {
 	}
 }
 
-// network is the information that writeLink needs about the whole picture.
+// network is the information that writeNode and writeLink need about the whole picture.
 type network struct {
 	state         picture.State
 	states        map[message.NodeID]string
 	at            map[message.NodeID]point
 	cuts          health.Cuts // by direction
 	cut, impaired int         // the numbers of cut links, and of slow or lossy ones
+}
+
+// writeNode writes the circle for a node.
+func (n *network) writeNode(b *strings.Builder, x picture.Node) {
+	id := x.ID.String()
+	b.WriteString("\tn" + id + ` [id="network_node_` + id + `"`)
+	b.WriteString(", label=<" + nodeLabel(x) + ">")
+	b.WriteString(", tooltip=" + string(tooltip(describeNode(x)...)))
+	b.WriteString(", " + nodeStyle(x))
+	b.WriteString(`, pos="` + n.at[x.ID].String() + "\"];\n")
 }
 
 // writeLink writes the edge for a link.
@@ -160,7 +169,7 @@ func drawnLinks(s picture.State) []picture.Link {
 	})
 
 	// The state of a full mesh lists only its faulty links, so add a plain link for every other pair of nodes.
-	var all []picture.Link
+	all := make([]picture.Link, 0, len(s.Nodes)*(len(s.Nodes)-1)/2)
 	for i, a := range s.Nodes {
 		for _, b := range s.Nodes[i+1:] {
 			joinsPair := func(l picture.Link) bool { return l.A == a.ID && l.B == b.ID }

@@ -61,6 +61,10 @@ func tooltip(lines ...string) dot.Literal {
 // visible returns the text that is displayed for a line. Invalid UTF-8, control characters and unusual spaces become Go's escape
 // sequences, such as \xff, \n and \u202e.
 func visible(line string) string {
+	if len(line) <= maxLine && !strings.ContainsFunc(line, needsEscape) {
+		return line // the usual case, which needs no copy
+	}
+
 	var b strings.Builder
 	b.Grow(min(len(line), maxLine))
 	for shown := 0; line != ""; shown++ {
@@ -81,3 +85,6 @@ func visible(line string) string {
 	}
 	return b.String()
 }
+
+// needsEscape reports whether a character is unprintable, or may stand for invalid UTF-8.
+func needsEscape(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }

@@ -59,9 +59,19 @@ func (t *table) cell(attributes, content string) {
 // attr formats a cell attribute whose value may be untrusted text.
 func attr(name, value string) string { return name + `="` + hint(value) + `" ` }
 
+// titled returns the attributes of a cell with a fill and a tooltip. Graphviz shows a TITLE only on a link, hence the empty HREF.
+func titled(title, fill string) string {
+	return `TITLE="` + hint(title) + `" HREF="#" BGCOLOR="` + fill + `"`
+}
+
 func bold(s string) string { return tagged("B", s) }
 
-func coloured(colour, s string) string { return tagged(`FONT COLOR="`+colour+`"`, s) }
+func coloured(colour, s string) string {
+	if s == "" {
+		return "" // as in tagged
+	}
+	return `<FONT COLOR="` + colour + `">` + s + "</FONT>"
+}
 
 func sized(points int, s string) string {
 	return tagged(`FONT POINT-SIZE="`+strconv.Itoa(points)+`"`, s)
