@@ -19,16 +19,14 @@ const (
 	// zeroWidthSpace separates a backslash from a quote that follows it. Before version 2.46, `dot -Txdot` escapes only the
 	// quote. The two backslashes then cancel out, the quote ends the string, and xdot rejects the whole graph.
 	zeroWidthSpace = "\u200b"
-
-	// setMinus looks like a backslash, and replaces it in tooltips. No escape works there, because a tooltip is unescaped twice
-	// for SVG, once by recent versions of xdot, and not at all by older ones.
-	setMinus = "\u2216"
 )
 
 var (
-	labelEscaper   = strings.NewReplacer(`\"`, `\\`+zeroWidthSpace+`\"`, `\`, `\\`, `"`, `\"`, "&", "&amp;")
-	cellEscaper    = strings.NewReplacer(`\"`, `\\`+zeroWidthSpace+`"`, `\`, `\\`)
-	tooltipEscaper = strings.NewReplacer(`\`, setMinus)
+	labelEscaper = strings.NewReplacer(`\"`, `\\`+zeroWidthSpace+`\"`, `\`, `\\`, `"`, `\"`, "&", "&amp;")
+	cellEscaper  = strings.NewReplacer(`\"`, `\\`+zeroWidthSpace+`"`, `\`, `\\`)
+
+	// Versions of xdot differ in whether they unescape a tooltip, but all decode its entities.
+	tooltipEscaper = strings.NewReplacer(`\`, "&#92;")
 
 	// Graphviz reports a syntax error for a cell whose whole text is a literal "]".
 	xmlEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;", "]", "&#93;")
@@ -46,14 +44,15 @@ func quote(lines ...string) dot.Literal {
 // plain escapes text for a table cell.
 func plain(s string) string { return xmlEscaper.Replace(cellEscaper.Replace(visible(s))) }
 
-// hint escapes text for the tooltip of a table cell.
-func hint(s string) string { return xmlEscaper.Replace(tooltipEscaper.Replace(visible(s))) }
+// hint escapes text for the tooltip of a table cell, which only SVG has. Graphviz unescapes it once.
+func hint(s string) string { return xmlEscaper.Replace(strings.ReplaceAll(visible(s), `\`, `\\`)) }
 
 // tooltip returns a DOT string that displays the lines as the tooltip of a node or an edge. xdot parses that as markup.
+// No escaping of a backslash suits both xdot and SVG, for which Graphviz decodes the entity and then reads it as an escape.
 func tooltip(lines ...string) dot.Literal {
 	escaped := make([]string, len(lines))
 	for i, line := range lines {
-		escaped[i] = hint(line)
+		escaped[i] = tooltipEscaper.Replace(xmlEscaper.Replace(visible(line)))
 	}
 	return dot.Literal(`"` + strings.Join(escaped, "&#10;") + `"`)
 }

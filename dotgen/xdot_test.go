@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"html"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -42,9 +44,6 @@ func parseWithXdot(t *testing.T, graph string) (p parsed) {
 
 	for i, text := range p.Texts {
 		p.Texts[i] = strings.ReplaceAll(text, zeroWidthSpace, "")
-	}
-	for i, text := range p.Tooltips {
-		p.Tooltips[i] = strings.ReplaceAll(text, setMinus, `\`)
 	}
 	return p
 }
@@ -126,5 +125,21 @@ func TestUsersTextSurvivesEveryGraph(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// DOTGEN2: in SVG, the tooltip of a cell has exactly the given text.
+func TestCellTooltipsAreLiteral(t *testing.T) {
+	graph := "digraph g {\n"
+	for i, text := range awkward {
+		graph += fmt.Sprintf("cell%d [label=<<TABLE><TR><TD %s>x</TD></TR></TABLE>>];\n", i, titled(text, white))
+	}
+
+	var got []string
+	for _, title := range regexp.MustCompile(`xlink:title="([^"]*)"`).FindAllStringSubmatch(string(render(t, graph+"}\n", "svg")), -1) {
+		got = append(got, html.UnescapeString(title[1]))
+	}
+	if !slices.Equal(got, awkward) {
+		t.Errorf("the tooltips are %#q, want %#q", got, awkward)
 	}
 }
