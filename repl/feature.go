@@ -14,7 +14,8 @@ type Feature struct {
 	// command are the subcommands that the overview shows on lines of their own.
 	Groups map[string][]string
 
-	// Values describes the placeholders, options and literal words that the feature introduces in its forms.
+	// Values describes the placeholders, options and literal words that the feature introduces in its forms. A key such as
+	// "lead all" gives a shared word another meaning in one command.
 	Values map[string]string
 
 	// Complete has a function for each placeholder that Tab can complete. A word that is complete ends with a space.

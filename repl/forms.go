@@ -250,7 +250,7 @@ func (c *Command) Usage(format string, args ...any) error {
 		forms = c.Verb.Forms
 	}
 	e.Text += "\nusage: " + strings.Join(c.Verb.usages(forms), "\n  or ")
-	for _, line := range describeValues(forms) {
+	for _, line := range c.Verb.describeValues(forms) {
 		e.Text += "\n  " + line
 	}
 	return e
@@ -265,9 +265,17 @@ func (v *Verb) usages(forms []string) []string {
 	return out
 }
 
-// describeValues explains the tokens of forms, each once. The map values (verbs.go) has the descriptions.
-func describeValues(forms []string) []string {
-	return format.Map(valueNames(forms), func(name string) string { return name + ": " + values[name] })
+// describeValues explains the tokens of some of the command's forms, each once.
+func (v *Verb) describeValues(forms []string) []string {
+	return format.Map(valueNames(forms), func(name string) string { return name + ": " + v.meaningOf(name) })
+}
+
+// meaningOf describes a token as this command uses it. The map values (verbs.go) has the descriptions.
+func (v *Verb) meaningOf(name string) string {
+	if own, ok := values[v.Name+" "+name]; ok {
+		return own
+	}
+	return values[name]
 }
 
 // valueNames lists the tokens of forms that values describes, each once.

@@ -203,7 +203,7 @@ func (v *Verb) page() string {
 	if v.More != "" {
 		fmt.Fprintf(&b, "%s\n", v.More)
 	}
-	if lines := describeValues(v.Forms); len(lines) > 0 {
+	if lines := v.describeValues(v.Forms); len(lines) > 0 {
 		fmt.Fprintf(&b, "\n  %s\n", strings.Join(lines, "\n  "))
 	}
 
@@ -228,7 +228,7 @@ func (v *Verb) briefPage(width int) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n%s\n\n", v.Brief)
 	for _, name := range slices.DeleteFunc(valueNames(v.Forms), isLiteral) { // the line of its form explains a literal word
-		fmt.Fprintf(&b, "  %s: %s\n", name, values[name])
+		fmt.Fprintf(&b, "  %s: %s\n", name, v.meaningOf(name))
 	}
 	fmt.Fprintf(&b, "\nExamples: %s\n", codes(v.Examples))
 	fmt.Fprintf(&b, "Full text: docs/reference/commands.md#%s\n", v.Name)

@@ -203,3 +203,16 @@ func TestInteractiveHelpIsOneScreen(t *testing.T) {
 	}
 	p.expect(`keys\r\n[^\n]*dmalloc n0> `)
 }
+
+func TestHelpDescribesAWordAsItsCommandUsesIt(t *testing.T) {
+	for name, meaning := range map[string]string{
+		"resume": "every node that the command applies to",
+		"lead":   "every company that the node owns",
+		"raft":   "every pending message",
+	} {
+		page := matching(name)[0].page()
+		if want := "  all: " + meaning + "\n"; !strings.Contains(page, want) {
+			t.Errorf("`h %s` prints\n%s\nwant the line %q", name, page, want)
+		}
+	}
+}

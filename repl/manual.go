@@ -20,7 +20,7 @@ func Markdown() string {
 		"marks an argument that can be repeated. Several commands share the following arguments. The others are described with their command.\n\n")
 	shared := sharedValues()
 	for _, name := range shared {
-		describeValue(&b, name)
+		describeValue(&b, name, values[name])
 	}
 	b.WriteString("\n")
 
@@ -52,8 +52,8 @@ func isLiteral(name string) bool {
 	return name == strings.ToLower(name) && !strings.HasPrefix(name, "--")
 }
 
-func describeValue(b *strings.Builder, name string) {
-	fmt.Fprintf(b, "* `%s`: %s\n", name, strings.ReplaceAll(values[name], "\n  ", "\n  * "))
+func describeValue(b *strings.Builder, name, meaning string) {
+	fmt.Fprintf(b, "* `%s`: %s\n", name, strings.ReplaceAll(meaning, "\n  ", "\n  * "))
 }
 
 // section documents one command: what it does, its forms, the arguments that are not shared, and examples.
@@ -79,7 +79,7 @@ func (v *Verb) section(b *strings.Builder, shared []string) {
 	}
 	for _, name := range valueNames(v.Forms) {
 		if !slices.Contains(shared, name) {
-			describeValue(b, name)
+			describeValue(b, name, v.meaningOf(name))
 		}
 	}
 	if len(v.Aliases) > 0 {

@@ -91,9 +91,10 @@ func Feature() repl.Feature {
 		Values: map[string]string{
 			"MESSAGE": "the number of a pending message, or a range such as 5-8. They are taken in order, so a later one may be " +
 				"the reply to an earlier one",
-			"NODES": "one or more nodes, separated by commas, such as 1,2",
-			"from":  "selects messages by their senders",
-			"to":    "selects messages by their receivers",
+			"NODES":    "one or more nodes, separated by commas, such as 1,2",
+			"raft all": "every pending message",
+			"from":     "selects messages by their senders",
+			"to":       "selects messages by their receivers",
 		},
 		HeldChange: heldChange,
 		After:      reportDecided,
