@@ -164,6 +164,7 @@ func describeEntries(v raftlog.View, indexes []uint64) (lines []string) {
 	for i, index := range indexes {
 		var entries []raftlog.Entry      // the distinct entries at this index
 		holders := map[uint64][]string{} // the replicas that have each entry, by its term
+		committed := map[uint64]bool{}   // the terms of those that a replica knows to be committed
 		mayHave := 0                     // how many replicas are not known to lack this index
 		for _, r := range v.Replicas {
 			e, ok := r.Entry(index)
@@ -172,6 +173,7 @@ func describeEntries(v raftlog.View, indexes []uint64) (lines []string) {
 					entries = append(entries, e)
 				}
 				holders[e.Term] = append(holders[e.Term], name(r.Node))
+				committed[e.Term] = committed[e.Term] || index <= r.Commit
 			}
 			if ok || index <= r.Last || r.Last == 0 { // Last is 0 if the replica's log is unknown
 				mayHave++
@@ -189,7 +191,7 @@ func describeEntries(v raftlog.View, indexes []uint64) (lines []string) {
 		for _, e := range entries {
 			where := ""
 			on := holders[e.Term]
-			onMajority := 2*len(on) > len(v.Replicas)
+			onMajority := 2*len(on) > len(v.Replicas) || committed[e.Term] // the others may have it in their snapshots
 			if !everywhere && !onMajority {
 				where = ", only on " + strings.Join(on, ", ")
 			}

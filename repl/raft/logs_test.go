@@ -21,3 +21,17 @@ func TestLegendExplainsOnlyWhatIsShown(t *testing.T) {
 		}
 	}
 }
+
+func TestACommittedEntryIsNotSaidToBeOnAMinority(t *testing.T) {
+	entries := []raftlog.Entry{{Index: 5, Term: 2, Text: "write"}}
+	for commit, want := range map[uint64]string{4: "term 2, only on n0: write", 5: "term 2: write"} {
+		v := raftlog.View{Replicas: []raftlog.Replica{
+			{Node: 0, Commit: commit, First: 5, Last: 5, Entries: entries},
+			{Node: 1, Commit: commit, First: commit + 1, Last: commit}, // has compacted its whole log
+			{Node: 2, Commit: 4, Last: 4, State: "dead"},
+		}}
+		if got := strings.Join(describeEntries(v, []uint64{5}), ""); !strings.Contains(got, want) {
+			t.Errorf("with the commit index %d, got %q, want %q", commit, got, want)
+		}
+	}
+}
