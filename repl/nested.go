@@ -26,5 +26,5 @@ func (s *Shell) RunNested(ctx context.Context, line string, otherRows int) (outp
 
 	inner.claim = s.claim
 	s.references = inner.references
-	return screen.String(), !inner.failed
+	return screen.String(), !inner.failed && ctx.Err() == nil // after a cancellation, a line is skipped without failing
 }

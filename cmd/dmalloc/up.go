@@ -20,6 +20,7 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
+	"dmalloc/internal/core/lesson"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/registers/signed"
@@ -561,7 +562,11 @@ func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, exis
 		heartbeat := time.Duration(s.Heartbeat*s.Tick) * time.Millisecond
 		tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v",
 			heartbeat, s.ElectionTimeout(), 2*s.ElectionTimeout())
-		tell("type `lesson 1` to start the guided lessons on Raft; `lesson` lists them")
+		if s.Nodes == lesson.Nodes {
+			tell("type `lesson 1` to start the guided lessons on Raft; `lesson` lists them")
+		} else {
+			tell("for the guided lessons on Raft, start a cluster of %d nodes with --learn", lesson.Nodes)
+		}
 	}
 
 	replicas := currentDirectory(ctx, c.heap).Registers.Replicas

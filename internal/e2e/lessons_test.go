@@ -77,11 +77,14 @@ func (s *student) expectStep(line string, number, position int) (restored bool) 
 	step := l.Steps[position-1]
 	output := s.step(line, false)
 	s.t.Logf("%s\n%s", line, output)
-	before, screen, found := strings.Cut(output, fmt.Sprintf("Lesson %d, step %d of %d. ", number, position, len(l.Steps)))
+	before, screen, found := strings.Cut(output, fmt.Sprintf("Lesson %d, step %d of %d.", number, position, len(l.Steps)))
 	if !found || strings.Contains(screen, "did not go as") {
 		s.t.Fatalf("`%s` prints\n%s\nwant step %d of lesson %d", line, output, position, number)
 	}
 	s.checkFits(screen)
+	if step.Question && position > 1 && strings.Contains(screen, l.Title) {
+		s.t.Errorf("step %d of lesson %d shows the title, which may answer its question:\n%s", position, number, screen)
+	}
 
 	want := "…\n"
 	for _, p := range step.Parts {
@@ -104,7 +107,7 @@ func (s *student) expectStep(line string, number, position int) (restored bool) 
 	for _, task := range step.Tasks() {
 		s.do(task)
 	}
-	return strings.Contains(before, "the lesson restores it")
+	return strings.Contains(before, "the cluster has changed")
 }
 
 // do types a statement into one of the lesson's programs.
@@ -134,12 +137,16 @@ func matchesLesson(got, shown string) bool {
 
 func TestLessons(t *testing.T) {
 	s := newStudent(t)
+	s.checkFits(s.step("h lesson", false))
 	for number := 1; number < splitVote; number++ {
 		s.take(number)
 	}
 	s.take(membership) // with the log that lesson 5 has compacted
 	if files, _ := filepath.Glob(s.cmd.Dir + "/*.bin"); len(files) > 0 {
 		t.Errorf("the lessons have left %v in the student's directory, want no file", files)
+	}
+	if got := s.step("t", false); strings.Count(got, "0x5") != 1 {
+		t.Errorf("the heap has\n%s\nwant only the block of the last lesson", got)
 	}
 }
 
@@ -214,6 +221,32 @@ func TestLessonForgivesMistakes(t *testing.T) {
 	}
 	if got := s.step("t", false); strings.Count(got, "0x5") != 3 {
 		t.Errorf("the heap has\n%s\nwant the student's two blocks, and one of the lesson", got)
+	}
+}
+
+// LESSONS1: neither the address nor the size of a block makes it the lesson's.
+func TestLessonKeepsTheStudentsBlocks(t *testing.T) {
+	s := newStudent(t)
+	s.expectStep("lesson 6", splitVote, 1)
+	freed := s.step("raft release; f _", false)
+	reused := s.step("m 100", false)
+	if !strings.Contains(freed, reused) {
+		t.Fatalf("the student's block is at %s, want the address of the lesson's:\n%s", reused, freed)
+	}
+	s.step("w _ 4 mine", false)
+	s.expectStep("lesson back", splitVote, 1)
+
+	s.step("raft release; name _ adopted; w _ 4 mine", false)
+	s.step("map counter 4k; w _ 4 mine", false) // the last lesson opens a region of that name
+	s.expectStep("lesson 9", sharedMemory, 1)
+	s.step("unmap counter", false) // so that it could be freed
+	s.expectStep("lesson 6", splitVote, 1)
+
+	s.step("raft release", false)
+	for _, block := range []string{reused, "adopted", "counter"} {
+		if got := s.step("r "+block+" 4", false); got != "mine" {
+			t.Errorf("the student's block %s has %q, want mine", block, got)
+		}
 	}
 }
 

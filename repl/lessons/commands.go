@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dmalloc/client"
 	"dmalloc/docs"
 	"dmalloc/internal/core/lesson"
 	"dmalloc/internal/core/observe/raftlog"
@@ -29,10 +30,14 @@ func Feature() repl.Feature {
 				"show the next step, and run its commands",
 				"stage the previous step again, and show it",
 			},
+			Brief: "The lessons need a cluster that was started with `./run.sh 5 --learn`. You can type any command between two " +
+				"steps. If that changes the cluster, or if you go back, the shell ends all faults and replays the earlier " +
+				"steps. Your own allocations stay.",
 			More: "The lessons need a cluster that was started with `./run.sh 5 --learn`. You can type any command between two " +
 				"steps. To start a lesson, to go back, and to continue after your commands have changed the cluster, the shell " +
 				"ends all faults, the monkey and the demo, revives the nodes, removes added nodes, and replays the earlier " +
-				"steps. Your own allocations stay. Terms and log indexes keep growing, so they differ after a replay. " +
+				"steps. It replaces the lesson's block of 100 bytes, unless you have named it. Your own allocations stay. " +
+				"Terms and log indexes keep growing, so they differ after a replay. " +
 				"`h lessons 1` shows a whole lesson as text, with its answers.",
 			Examples: []string{"lesson", "lesson 1", "lesson next", "lesson back"},
 		}},
@@ -44,21 +49,19 @@ func Feature() repl.Feature {
 // Heap is what this command needs of a cluster, in addition to repl.Heap.
 type Heap interface {
 	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
+	Transact(ctx context.Context, t client.Transaction) (client.Committed, []client.TxResult, error)
 }
+
+// heap returns the shell's cluster, with the methods that this package needs.
+func (p *player) heap() Heap { return p.s.Options.Heap.(Heap) }
 
 // progress is where the student of one shell is.
 type progress struct {
 	lesson  *lesson.Lesson // nil before the first lesson
 	shown   int            // how many of its steps have been completed
+	current int            // the number of the step that the student has asked for last; above shown if that did not complete
 	scene   string         // the state that those steps have left (see currentScene); "" if it is unknown
-	address message.Addr   // what `_` means in the next step
-	blocks  []block        // the allocations that lessons have made
-}
-
-// block identifies an allocation. The size helps to tell it from one that the student has since made at the same address.
-type block struct {
-	address message.Addr
-	size    uint64
+	block   *block         // what `_` means in a step; nil if there is none
 }
 
 // progressState holds a shell's progress under its only key, "".
@@ -117,7 +120,7 @@ func (p *player) list() repl.Result {
 
 	advice := "`lesson 1` starts the first lesson. `lesson next` then takes one step, and `lesson back` returns to the one before."
 	if p.lesson != nil {
-		advice = fmt.Sprintf("You are at step %d of %d in lesson %d. %s", p.shown, len(p.lesson.Steps), p.lesson.Number, p.wayOn())
+		advice = fmt.Sprintf("You are at step %d of %d in lesson %d. %s", p.current, len(p.lesson.Steps), p.lesson.Number, p.wayOn())
 		r.Fields = append(r.Fields, repl.Field{"lesson", p.lesson.Number}, repl.Field{"step", p.shown})
 	}
 	r.Text = text.String() + "\n" + p.fold(advice)
@@ -137,7 +140,7 @@ func (p *player) start(word string) (repl.Result, error) {
 	}
 
 	p.lesson = &p.course.Lessons[number-1]
-	p.shown = 0
+	p.goTo(1)
 	return p.stageAndPlay()
 }
 
@@ -151,13 +154,14 @@ func (p *player) next() (repl.Result, error) {
 		return repl.Result{Text: text, Fields: p.fields(text)}, nil
 	}
 
+	p.goTo(p.shown + 1)
 	switch {
 	case p.scene == "": // the last attempt was canceled, or has failed
 		return p.stageAndPlay()
 	case p.lesson.HasTasks() || p.scene == p.currentScene():
 		return p.play()
 	}
-	p.note("note: the cluster has changed since the last step, so the lesson restores it")
+	p.note("note: the cluster has changed; restoring it raises its terms and log indexes")
 	return p.stageAndPlay()
 }
 
@@ -166,17 +170,24 @@ func (p *player) back() (repl.Result, error) {
 	if err := p.checkStarted(); err != nil {
 		return repl.Result{}, err
 	}
-	p.shown = max(0, p.shown-2) // neither the current step nor the one to play again
+	p.goTo(max(1, p.current-1))
 	tasks := p.tasksToRedo()
 	if tasks == "" {
+		p.note("note: going back replays the lesson, which raises the terms and log indexes")
 		return p.stageAndPlay()
 	}
 
 	if err := p.stage(); err != nil {
 		return repl.Result{}, err
 	}
-	text := p.fold(fmt.Sprintf("The shell cannot type into your programs. To see step %d again, %s.", p.shown+1, tasks))
+	text := p.fold(fmt.Sprintf("The shell cannot type into your programs. To see step %d again, %s.", p.current, tasks))
 	return repl.Result{Text: text, Fields: p.fields(text)}, nil
+}
+
+// goTo makes a step, counted from 1, the next one to play.
+func (p *player) goTo(step int) {
+	p.current = step
+	p.shown = step - 1
 }
 
 func (p *player) checkStarted() error {
@@ -205,8 +216,12 @@ func (p *player) wayOn() string {
 		return fmt.Sprintf("End of lesson %d, the last one. `lesson` lists them all.", number)
 	case finished:
 		return fmt.Sprintf("End of lesson %d. `lesson %d` starts the next one.", number, number+1)
-	case p.shown > 0 && p.lesson.Steps[p.shown-1].Question:
+	case p.shown < p.current:
+		return "`lesson next` tries that step again."
+	case p.lesson.Steps[p.shown-1].Question:
 		return "Think first. `lesson next` then shows the answer."
+	case p.shown == 1:
+		return "`lesson next` continues. You can try other commands between the steps."
 	}
 	return "`lesson next` continues, and `lesson back` returns to the previous step."
 }

@@ -55,8 +55,13 @@ func (p *player) play() (repl.Result, error) {
 	return repl.Result{Printed: out.live, Fields: p.fields(out.text.String())}, nil
 }
 
+// heading has the lesson's title only in the first step, because a title such as "A split vote" answers a later question.
 func (p *player) heading() string {
-	return p.fold(fmt.Sprintf("Lesson %d, step %d of %d. %s", p.lesson.Number, p.shown+1, len(p.lesson.Steps), p.lesson.Title))
+	text := fmt.Sprintf("Lesson %d, step %d of %d.", p.lesson.Number, p.current, len(p.lesson.Steps))
+	if p.current == 1 {
+		text += " " + p.lesson.Title
+	}
+	return p.fold(text)
 }
 
 func (p *player) fold(text string) string { return tty.Fold(text, p.s.Console.Width()) + "\n" }
@@ -117,8 +122,9 @@ func (p *player) runCommand(command lesson.Command, files *scratchFiles, otherRo
 		defer func() { output = strings.ReplaceAll(output, path, command.Scratch) }()
 	}
 
-	p.s.SetLastAddress(p.address) // the student's commands may have moved `_`
-	defer p.recordAllocation()
+	if p.block != nil {
+		p.s.SetLastAddress(p.block.address) // the student's commands may have moved `_`
+	}
 
 	repeating, cancel := context.WithTimeout(p.c.Ctx, repeatLimit)
 	defer cancel()
@@ -136,25 +142,6 @@ func (p *player) runCommand(command lesson.Command, files *scratchFiles, otherRo
 			return output, fmt.Errorf("`%s` did not print %q", command.Line, claim)
 		}
 	}
-}
-
-// recordAllocation notes the block that a command of the lesson has allocated, if any. Only such a command moves `_`.
-func (p *player) recordAllocation() {
-	a, err := p.s.ParseAddress(p.c, repl.Word{Text: "_"})
-	if err != nil || a == p.address {
-		return
-	}
-	p.address = a
-	if b, ok := p.blockAt(a); ok {
-		p.blocks = append(p.blocks, b)
-	}
-}
-
-func (p *player) blockAt(a message.Addr) (_ block, ok bool) {
-	ctx, cancel := p.c.RequestContext()
-	defer cancel()
-	found, err := p.s.Heap.Lookup(ctx, a)
-	return block{found.Address, found.Size}, err == nil
 }
 
 // explainDerailment says what to do after a step that did not go as the lesson describes.

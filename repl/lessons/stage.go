@@ -17,7 +17,7 @@ import (
 
 const (
 	company = message.CompanyID(1) // the one that the lessons are about
-	nodes   = 5                    // the lessons name the nodes 0 to 4
+	nodes   = lesson.Nodes
 
 	startAdvice = "leave with `exit`, and start a new cluster with `./run.sh 5 --learn` or `dmalloc up -n 5 --learn`"
 
@@ -79,13 +79,13 @@ func (p *player) stage() (err error) {
 		return p.c.Ctx.Err()
 	}
 	return message.Errorf(message.Unavailable, "cannot stage step %d of lesson %d: %v; `lesson next` tries again; if that fails too, %s",
-		p.shown+1, p.lesson.Number, err, startAdvice)
+		p.current, p.lesson.Number, err, startAdvice)
 }
 
 // repair returns the cluster to five healthy nodes.
 func (p *player) repair() error {
 	p.c.Progress.Set("ending faults and reviving nodes")
-	p.s.RunNested(p.c.Ctx, "monkey stop", 0) // fails if it is not running
+	p.stopLoad("monkey")
 	for _, line := range []string{"heal", "resume all", "revive all"} {
 		if err := p.insist(line); err != nil {
 			return err
@@ -96,7 +96,7 @@ func (p *player) repair() error {
 	if err := p.insist("lead all -"); err != nil {
 		return err
 	}
-	p.s.RunNested(p.c.Ctx, "demo stop", 0) // likewise; it needs the leader to free its blocks
+	p.stopLoad("demo") // it needs the leader to free its blocks
 
 	for _, n := range p.directory().Present() {
 		if n.ID < nodes {
@@ -108,6 +108,15 @@ func (p *player) repair() error {
 		}
 	}
 	return p.awaitAgreement()
+}
+
+// stopLoad stops the monkey or the demo, and passes its report on, because that may tell of lost data.
+func (p *player) stopLoad(command string) {
+	output, _ := p.s.RunNested(p.c.Ctx, command+" stop", 0)
+	wasRunning := !strings.HasPrefix(output, "error: ") // otherwise a report precedes any error
+	if wasRunning && p.c.Ctx.Err() == nil {
+		p.note(fmt.Sprintf("note: the lesson has run `%s stop`:\n%s", command, strings.TrimSpace(output)))
+	}
 }
 
 // insist runs a line until it succeeds. After a fault has ended, commands may time out until there is a leader.
@@ -132,16 +141,22 @@ func (p *player) awaitAgreement() error {
 	for {
 		changing := p.directory().Company(company).Changing()
 		v, err := p.view()
-		leader := v.Leader()
-		lags := func(r raftlog.Replica) bool { return r.State != "" || r.Commit != leader.Last }
-		complete := err == nil && !changing && len(v.Replicas) == nodes
-		if complete && leader != nil && !slices.ContainsFunc(v.Replicas, lags) {
+		if err == nil && !changing && agrees(v) {
 			return nil
 		}
 		if !wait.Sleep(ctx, repairPause) {
 			return fmt.Errorf("the replicas of company %s do not agree on a log after %v", company, repairLimit)
 		}
 	}
+}
+
+func agrees(v raftlog.View) bool {
+	leader := v.Leader()
+	if leader == nil || len(v.Replicas) != nodes {
+		return false
+	}
+	lags := func(r raftlog.Replica) bool { return r.State != "" || r.Commit != leader.Last }
+	return !slices.ContainsFunc(v.Replicas, lags)
 }
 
 // replay runs the common setup and the completed steps on a healthy cluster, without showing them.
@@ -151,8 +166,11 @@ func (p *player) replay() error {
 	}
 
 	p.c.Progress.Set("preparing lesson %d", p.lesson.Number)
-	p.freeBlocks()
+	p.freeBlock()
 	if err := p.runQuietly(p.course.Setup); err != nil {
+		return err
+	}
+	if err := p.markBlock(); err != nil {
 		return err
 	}
 	if err := p.awaitAgreement(); err != nil {
@@ -179,21 +197,10 @@ func (p *player) runQuietly(commands []lesson.Command) error {
 	return nil
 }
 
-// freeBlocks frees what earlier lessons and replays have allocated, so that they cannot fill the heap.
-func (p *player) freeBlocks() {
-	for _, b := range p.blocks {
-		if now, ok := p.blockAt(b.address); ok && now == b {
-			p.s.RunNested(p.c.Ctx, "f "+b.address.String(), 0) // fails while a program has it mapped, and then it stays
-		}
-	}
-	p.blocks = nil
-	p.address = 0
-}
-
 func (p *player) view() (raftlog.View, error) {
 	ctx, cancel := p.c.RequestContext()
 	defer cancel()
-	return p.s.Options.Heap.(Heap).RaftLogs(ctx, company, raftlog.View{})
+	return p.heap().RaftLogs(ctx, company, raftlog.View{})
 }
 
 // currentScene describes all that a step depends on, as a text to compare (LESSONS2). It omits what changes by itself while the

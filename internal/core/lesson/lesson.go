@@ -8,6 +8,9 @@ import (
 	tty "dmalloc/internal/core/terminal"
 )
 
+// Nodes is the size of the cluster that the lessons need. They name the nodes 0 to 4.
+const Nodes = 5
+
 // Course is the whole page.
 type Course struct {
 	Introduction string    // the Markdown between the page's title and the first lesson
@@ -103,7 +106,8 @@ func (c Command) Shorten(output string) string {
 		if !strings.HasPrefix(line, continuation) {
 			omitted = slices.ContainsFunc(c.Omit, func(pattern string) bool { return contains(line, pattern) })
 		}
-		if !omitted {
+		secondGap := line == "\n" && strings.HasSuffix(kept.String(), "\n\n") // a whole paragraph was omitted
+		if !omitted && !secondGap {
 			kept.WriteString(line)
 		}
 	}

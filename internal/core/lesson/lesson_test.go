@@ -117,6 +117,9 @@ func TestShorten(t *testing.T) {
 	if got, want := c.Shorten("n1 is idle\nn2  is idle\n               since noon\nn2 leads\n"), "n1 is idle\nn2 leads\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
+	if got, want := c.Shorten("above\n\nn2 is idle\n\nbelow\n"), "above\n\nbelow\n"; got != want {
+		t.Errorf("without a whole paragraph, got %q, want %q", got, want)
+	}
 }
 
 // What differs from run to run must not be in a command, or in the text that the shell shows beside real output.
