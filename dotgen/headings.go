@@ -27,7 +27,7 @@ const (
 const blank = "&#160;"
 
 // explanation is the second line of the legend.
-const explanation = "Bars are to scale. Best fit: a new block takes the smallest hole that is large enough. " +
+const explanation = "Each bar has its own scale. Best fit: a new block takes the smallest hole in its company that fits. " +
 	"Coalescing: a freed block merges with adjacent holes."
 
 // heapTitle returns the graph's title: the totals of all companies, followed by what those totals leave out.

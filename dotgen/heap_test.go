@@ -74,6 +74,7 @@ func TestPreview(t *testing.T) {
 	for head, want := range map[string]string{
 		"hello world\x00\x00\x00\x00\x00": `"hello world"`,
 		"0123456789abcdef":                `"0123456789abcdef"…`,
+		"apple v1:       ":                `"apple v1:"…`,
 		"日本語のテキスト"[:16]:                   `"日本語のテ"…`,
 		"*" + strings.Repeat("\x00", 15):  "2a 00…",
 		strings.Repeat("\x00", 16):        "",

@@ -19,6 +19,7 @@ type detail int
 
 const (
 	fullDetail detail = iota // up to four lines: the size with its padding, the name, the first bytes and the address
+	threeLines               // the name, the size, and as many of the first bytes as there is space for
 	twoLines                 // the name and the size, and the first bytes
 	oneLine                  // the same in one line
 	sizeOnly                 // the name and the size
@@ -26,6 +27,9 @@ const (
 
 // maxLabelLetters limits the length of a line of a box, and of a name within a longer line.
 const maxLabelLetters = 23
+
+// minPreviewLetters is the length below which a preview is not cut. It holds a quote, a short word and an ellipsis.
+const minPreviewLetters = 8
 
 // label is what the allocations graph says about a range.
 type label struct {
@@ -118,6 +122,8 @@ func (l *label) text(r *heapmap.Range, level detail, hasHeads bool) []string {
 		return []string{l.summary(), l.more, l.address.String()}
 	case level == fullDetail:
 		return []string{l.summary(), l.address.String()}
+	case level == threeLines:
+		return slices.DeleteFunc([]string{l.what, l.size, l.more}, func(line string) bool { return line == "" })
 	case level == twoLines && l.more != "":
 		return []string{l.summary(), l.more}
 	case level == twoLines && l.what != "" && l.size != "":
@@ -137,7 +143,7 @@ func (l *label) blockDetails(r *heapmap.Range, hasHeads bool) []string {
 	case l.part != "":
 		size = l.size + ", " + l.part
 	case r.Length > r.BlockBytes && r.Length < 1<<20: // show the padding, unless the numbers are too long for the box
-		size = fmt.Sprintf("%d B + %d B pad", r.BlockBytes, r.Length-r.BlockBytes)
+		size = paddedSize(r.BlockBytes, r.Length-r.BlockBytes)
 	}
 	lines := append(make([]string, 0, 4), size)
 	if r.Name != "" {
@@ -155,6 +161,15 @@ func (l *label) blockDetails(r *heapmap.Range, hasHeads bool) []string {
 		lines = append(lines, l.more)
 	}
 	return append(lines, l.address.String())
+}
+
+// paddedSize returns the exact size of a block and of its padding, in the same unit.
+func paddedSize(size, padding uint64) string {
+	const kib = 1 << 10
+	if size%kib == 0 && padding%kib == 0 {
+		return fmt.Sprintf("%d KiB + %d KiB pad", size/kib, padding/kib)
+	}
+	return fmt.Sprintf("%d B + %d B pad", size, padding)
 }
 
 // preview shows the first bytes of a block of the given size: as text if they look like it, and otherwise in hexadecimal. It
@@ -179,6 +194,9 @@ func preview(head []byte, size uint64) string {
 	// A single byte in a larger block is more likely a small number.
 	longEnough := len(text) > 1 || (len(text) == 1 && size == 1)
 	if printable && longEnough {
+		if words := bytes.TrimRight(text, " "); more != "" && len(words) > 0 {
+			text = words // the ellipsis stands for the spaces too
+		}
 		return `"` + strings.ReplaceAll(string(text), "\n", "↵") + `"` + more
 	}
 

@@ -38,6 +38,7 @@ var styles = []boxStyle{
 	{detail: fullDetail, font: 16, bar: 22, funnel: 22, maxRanges: 40},
 	{detail: fullDetail, font: 14, bar: 16, funnel: 14, maxRanges: 50},
 	{detail: fullDetail, font: 12, bar: 12, funnel: boxLineGap - grid - trackHeight, maxRanges: 70},
+	{detail: threeLines, font: 12, bar: 12, funnel: 10, maxRanges: 100},
 	{detail: twoLines, font: 14, bar: 14, funnel: 14, maxRanges: 150},
 	mergedStyle,
 	{detail: oneLine, font: 11, bar: 10, funnel: 8, maxRanges: 300},
@@ -56,7 +57,8 @@ type rangeBox struct {
 	*heapmap.Range
 	label   label
 	text    []string
-	letters int // of the longest line of text
+	letters int // of the longest line of text that must not be cut
+	preview int // the letters of a line that may be cut
 	width   int // including the distance to the next box
 }
 
@@ -171,6 +173,8 @@ func (l *layout) findStyle(ranges, height int) bool {
 		leastDetail detail
 	}{
 		{fitsInSingleLines, fullDetail},
+		{fitsWithSteepFunnels, fullDetail},
+		{fitsInSingleLines, threeLines},
 		{fitsWithSteepFunnels, twoLines},
 		{fits, sizeOnly},
 	}
@@ -265,19 +269,9 @@ func (l *layout) wrap(s *section, width int) {
 		}
 	}
 	boxes := s.boxes
-	for i := range boxes {
-		boxes[i].width = min(l.leastWidth(&boxes[i]), width)
-	}
-
-	// A box that is narrower than that of a smaller range would mislead. Only the most compact styles cannot afford to avoid it.
-	if l.style.detail <= twoLines {
-		for i := range boxes {
-			for k := range boxes {
-				if boxes[k].Length < boxes[i].Length {
-					boxes[i].width = max(boxes[i].width, boxes[k].width)
-				}
-			}
-		}
+	l.setWidths(boxes, maxLabelLetters, width)
+	if l.style.detail == threeLines {
+		l.cutPreviews(boxes, width)
 	}
 
 	s.lines = s.lines[:0]
@@ -291,20 +285,58 @@ func (l *layout) wrap(s *section, width int) {
 	}
 }
 
+// setWidths gives boxes the least widths that show a number of letters of their previews.
+func (l *layout) setWidths(boxes []rangeBox, previewLetters, maxWidth int) {
+	for i := range boxes {
+		b := &boxes[i]
+		letters := max(b.letters, min(b.preview, previewLetters))
+		b.width = min(l.widthFor(letters), maxWidth)
+	}
+
+	// A box that is narrower than that of a smaller range would mislead. Only the most compact styles cannot afford to avoid it.
+	if l.style.detail > twoLines {
+		return
+	}
+	for i := range boxes {
+		for k := range boxes {
+			if boxes[k].Length < boxes[i].Length {
+				boxes[i].width = max(boxes[i].width, boxes[k].width)
+			}
+		}
+	}
+}
+
+// cutPreviews narrows boxes at the expense of their previews, if that makes them fit into a single line of a width.
+func (l *layout) cutPreviews(boxes []rangeBox, width int) {
+	for letters := maxLabelLetters; letters >= minPreviewLetters; letters-- {
+		l.setWidths(boxes, letters, width)
+		if lineWidth(boxes, 0) <= width {
+			return
+		}
+	}
+	l.setWidths(boxes, maxLabelLetters, width)
+}
+
 // newBox labels a range.
 func (l *layout) newBox(s *section, r *heapmap.Range) rangeBox {
 	b := rangeBox{Range: r, label: describe(r, s.company.ID, l.spans[r.Home])}
 	hasHeads := s.Allocations <= heapmap.SmallHeap
 	b.text = b.label.text(r, l.style.detail, hasHeads)
-	for _, line := range b.text {
+
+	whole := b.text
+	if l.style.detail == threeLines && r.IsBlock() && b.label.more != "" {
+		whole = whole[:len(whole)-1]
+		b.preview = lettersOf(b.label.more)
+	}
+	for _, line := range whole {
 		b.letters = max(b.letters, lettersOf(line))
 	}
 	return b
 }
 
-// leastWidth returns the width that the label of a box needs.
-func (l *layout) leastWidth(b *rangeBox) int {
-	return snap(widthOf(b.letters, l.style.font) + boxPadding + 1)
+// widthFor returns the width of a box for a number of letters.
+func (l *layout) widthFor(letters int) int {
+	return snap(widthOf(letters, l.style.font) + boxPadding + 1)
 }
 
 // merge arranges the sections in mergedStyle, and merges the ranges of those that have too many lines of boxes for a height. Each
@@ -387,7 +419,7 @@ func (l *layout) widen(s *section, width int) {
 	last := &s.lines[len(s.lines)-1]
 	if top, ok := s.top(); ok {
 		box := l.newBox(s, &top)
-		box.width = l.leastWidth(&box)
+		box.width = l.widthFor(box.letters)
 		if lineWidth(*last, 0)+box.width <= width {
 			*last = append(*last, box)
 		}
@@ -416,6 +448,9 @@ func (l *layout) widen(s *section, width int) {
 
 // widthAt returns the width of a box at a scale in points per byte.
 func (b *rangeBox) widthAt(scale float64) int {
+	if b.label.kind == "top" { // it gets only what the blocks and holes leave
+		return b.width
+	}
 	return max(b.width, snap(int(scale*float64(b.Length)+grid/2)))
 }
 

@@ -22,13 +22,13 @@ const (
 
 // The widths of the columns and the heights of the rows, in points.
 const (
-	nameWidth       = 86
+	nameWidth       = 90
 	spelledWidth    = 64 // of a node's column with words
 	signWidth       = 22 // of a node's column with signs
 	ownersWidth     = 420
 	termWidth       = 44
 	usedWidth       = 126
-	minProblemWidth = 190 // the last column takes the remaining width
+	minProblemWidth = 216 // the last column takes the remaining width
 	headHeight      = 34
 	minRowHeight    = 15
 	maxRowHeight    = 54
@@ -122,7 +122,7 @@ func (m *matrix) heads() {
 		head(nameWidth, "LEFT", "")
 		head(ownersWidth, "LEFT", "nodes")
 	}
-	head(termWidth, "RIGHT", "term")
+	head(termWidth, "CENTER", "term")
 	head(usedWidth, "CENTER", "used")
 	head(m.problemWidth, "LEFT", "")
 }
@@ -147,14 +147,18 @@ func (m *matrix) nodeHead(n picture.Node) {
 // company draws the cells of a company's row.
 func (m *matrix) company(c picture.Company) {
 	height := strconv.Itoa(m.rowHeight)
-	m.cell(`id="company_`+c.ID.String()+`" BORDER="0" ALIGN="LEFT" HEIGHT="`+height+`"`, companyName(c.ID))
+	name := companyName(c.ID)
+	if c.ID == 0 {
+		name += " (0)" // the network and the verdict call it by its number
+	}
+	m.cell(`id="company_`+c.ID.String()+`" BORDER="0" ALIGN="LEFT" HEIGHT="`+height+`"`, name)
 	if m.hasColumns() {
 		m.marks(c)
 	} else {
 		owners := cut(ownersText(c, m.states), charsIn(ownersWidth, m.fontSize))
 		m.cell(`ALIGN="LEFT"`, coloured(inkOf(c.State), plain(owners)))
 	}
-	m.cell(`BORDER="0" ALIGN="RIGHT"`, ifKnown(c, message.TermText(c.Term)))
+	m.cell(`BORDER="0"`, ifKnown(c, message.TermText(c.Term)))
 	m.cell(`BORDER="0"`, used(c))
 	m.cell(`BORDER="0" ALIGN="LEFT"`, m.problem(c))
 }

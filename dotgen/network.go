@@ -139,8 +139,10 @@ func (n *network) linkStyle(l picture.Link, faulty bool) (style string, labeled 
 		return `penwidth=2.5, color="` + inkOrange + `", fontcolor="` + inkOrange + `"`, n.impaired <= maxBold
 	case n.states[l.A] == "dead" || n.states[l.B] == "dead":
 		return `style=dotted, color="#cccccc"`, false
-	case n.large() && n.state.Mesh && n.cut <= maxBold: // with more cuts, the working links show the sides of the partition
+	case n.large() && n.state.Mesh && n.cut <= maxBold:
 		return `color="#d8d8d8", penwidth=0.6`, false
+	case n.large() && n.state.Mesh: // with that many cuts, the working links show the sides of the partition
+		return `color="#a8a8a8", penwidth=0.6`, false
 	}
 	return `color="#777777"`, false
 }

@@ -216,7 +216,7 @@ func (d *heapDrawing) boxGap() int {
 // is slow to load hundreds of nodes.
 func (d *heapDrawing) boxes(s *section, line []rangeBox, x int) {
 	for _, b := range line {
-		for i := range b.text { // only a label that is wider than its section is cut
+		for i := range b.text { // this cuts only previews, and labels that are wider than their section
 			b.text[i] = fit(b.text[i], lettersIn(b.width-boxPadding, d.style.font))
 		}
 	}

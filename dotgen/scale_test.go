@@ -139,6 +139,14 @@ func TestLargerBlockHasTheWiderBox(t *testing.T) {
 	}
 }
 
+func TestUnusedSpaceDoesNotNarrowTheHoles(t *testing.T) {
+	boxes, _ := layOut(t, DrawHeap(typed(1, -128, 32, 48, -16, 32)))
+	width := func(b placed) float64 { return b.top.right - b.top.left }
+	if large, small := width(boxes[0]), width(boxes[3]); large < 1.2*small {
+		t.Errorf("the hole of 128 bytes is %.0f points wide, want clearly more than the %.0f of 16 bytes", large, small)
+	}
+}
+
 func TestLegendExplainsEveryFill(t *testing.T) {
 	fill := regexp.MustCompile(`(?:fillcolor="|BGCOLOR="|C \d+ -)(#[0-9a-f]{6}|white)`)
 	all := screens()
@@ -176,6 +184,53 @@ func TestEmptyCompaniesOfALargeClusterLeaveSpaceForTheOthers(t *testing.T) {
 	for _, found := range regexp.MustCompile(`(?:fontsize=|POINT-SIZE=")(\d+)`).FindAllStringSubmatch(text, -1) {
 		if size, _ := strconv.Atoi(found[1]); size < 12 {
 			t.Errorf("a font of %d points, want at least 12", size)
+		}
+	}
+}
+
+// demoLike returns a heap like that of `demo`: some companies have named blocks of text, with a hole among them.
+func demoLike(nodes, companies, blocks int) Heap {
+	var all []message.Allocation
+	for id := range message.CompanyID(companies) {
+		for i := range blocks + 1 {
+			if i != 2 {
+				address := (id + 1).Base() + message.PageSize + message.Addr(160*i)
+				all = append(all, message.Allocation{Address: address, Size: 160, State: message.Allocated})
+			}
+		}
+	}
+
+	h := typed(nodes)
+	for id, m := range mapsOf(all) {
+		for i := range m.Ranges {
+			if r := &m.Ranges[i]; r.IsBlock() {
+				r.Name = "demo-" + strconv.Itoa(10+i)
+				r.Head = []byte("elm v1: and more")
+			}
+		}
+		h.Maps[id] = m
+	}
+	return h
+}
+
+func TestCrowdedHeapCutsPreviewsToKeepOneLineOfBoxes(t *testing.T) {
+	for _, c := range []struct{ nodes, companies, blocks int }{{5, 5, 9}, {20, 7, 6}} {
+		text := DrawHeap(demoLike(c.nodes, c.companies, c.blocks))
+		render(t, text, "xdot")
+		if got, want := strings.Count(text, "160 B<BR/>&quot;elm v"), c.companies*c.blocks; got != want {
+			t.Errorf("%d nodes: %d boxes show their size above their first bytes, want %d", c.nodes, got, want)
+		}
+		if lines := strings.Count(text, "[fontsize="); lines != c.companies {
+			t.Errorf("%d nodes: %d lines of boxes, want one for each of %d companies", c.nodes, lines, c.companies)
+		}
+	}
+}
+
+func TestPaddingIsExact(t *testing.T) {
+	text := DrawHeap(typed(1, 100, 5000, 450<<10))
+	for _, want := range []string{"100 B + 12 B pad", "5000 B + 3192 B pad", "450 KiB + 2 KiB pad"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("no box says %q", want)
 		}
 	}
 }

@@ -91,7 +91,11 @@ func (s *sequence) draw(t *trace.Trace, notes []string) string {
 	}
 	s.g.Attr("layout", dot.Literal("nop")) // use our own positions
 	addFrame(s.g, s.frame)
-	s.title(strings.Join(slices.Concat([]string{"trace of `" + t.Command + "`, in milliseconds"}, notes, t.Notes), "; "))
+	subject := "trace of `" + t.Command + "`"
+	if companies := t.Companies(); len(companies) == 1 { // the rows name their companies only if there are several
+		subject += " in " + companies[0].Name()
+	}
+	s.title(strings.Join(slices.Concat([]string{subject + ", in milliseconds"}, notes, t.Notes), "; "))
 
 	for _, n := range s.lanes {
 		s.lane(n)

@@ -28,3 +28,11 @@ func TestDrawTrace(t *testing.T) {
 		t.Error("the picture lacks a lane")
 	}
 }
+
+func TestTraceOfOneCompanyNamesIt(t *testing.T) {
+	step := trace.Step{Event: trace.Event{Node: 1, Company: 19, Kind: trace.Sync}, InCompany: true, Text: "sync"}
+	text := DrawTraceExcerpt(&trace.Trace{Command: "kill", Steps: []trace.Step{step}})
+	if want := "trace of `kill` in company 19"; !strings.Contains(text, want) {
+		t.Errorf("the title lacks %q:\n%s", want, text)
+	}
+}
