@@ -32,6 +32,12 @@ const segmentKinds = {
 /** The percentage of a bar that a letter of a label takes, if the bar is as narrow as it gets on a laptop. */
 const letterShare = 1.3;
 
+/** With more companies, the bars of the empty ones come last, as in the graph. The others would need scrolling to be seen. */
+const mostInPlace = 6;
+
+const explanation = "Each bar has its own scale, and sizes include padding. " +
+  "Best fit: a new block takes the smallest hole in its company that fits. Coalescing: a freed block merges with adjacent holes.";
+
 /**
  * What there is to say about a company: its election, or what is wrong with it.
  * @param {Company} company
@@ -92,7 +98,8 @@ export class Matrix {
     if (columns !== this.columns) {
       this.columns = columns;
       this.selected = selected;
-      this.head.replaceChildren(make("tr", {}, make("th", { scope: "col" }, "company"), this.wide && make("th", { scope: "col" }, "owners"), ...this.nodes.map((n) => make("th", { scope: "col", class: n === selected ? "node selected" : "node" }, `n${n}`)),
+      const name = (/** @type {number} */ n) => (above && n > 9 ? `${n}` : `n${n}`); // long names would run together
+      this.head.replaceChildren(make("tr", {}, make("th", { scope: "col" }, "company"), this.wide && make("th", { scope: "col" }, "owners"), ...this.nodes.map((n) => make("th", { scope: "col", class: n === selected ? "node selected" : "node" }, name(n))),
         ...["term", "used", "changes/s"].map((t) => make("th", { scope: "col", class: "number" }, t)), make("th", { scope: "col", class: "remark" }, make("span", { class: "hidden" }, "status"))));
     }
     const troubled = state.companies.some((c) => c.lost_ms);
@@ -147,6 +154,22 @@ function describeSegment(segment) {
   return `several small ranges, ${bytes(segment.length)}${segment.free ? `, of which ${bytes(segment.free)} in holes` : ""}`;
 }
 
+/**
+ * Labels a segment with its size, if that fits. A number of bytes may lose its unit.
+ * @param {import("./state.js").Segment} segment
+ * @param {number} width as a percentage of the bar
+ */
+function labelSegment(segment, width) {
+  const size = bytes(segment.length);
+  const choices = segment.run ? [] : [size, size.replace(/ B$/, "")];
+  return choices.find((label) => width >= label.length * letterShare);
+}
+
+/** @param {Company} company */
+function isEmpty(company) {
+  return !company.unknown && !company.used;
+}
+
 /** A bar for each company, which shows its blocks and holes to scale. */
 export class AddressSpace {
   words = false;
@@ -168,6 +191,9 @@ export class AddressSpace {
   /** @param {State} state */
   show(state) {
     const companies = state.companies.filter((c) => c.base);
+    if (companies.length > mostInPlace) {
+      companies.sort((a, b) => Number(isEmpty(a)) - Number(isEmpty(b)));
+    }
     this.rows.show(companies, (c) => c.id);
     this.explain(companies.flatMap((c) => c.space?.bar?.segments ?? []));
   }
@@ -185,7 +211,7 @@ export class AddressSpace {
     }
     this.legend.dataset.shown = `${kinds} ${tiny}`;
     const entries = kinds.map((kind) => make("span", {}, make("span", { class: `swatch ${kind}` }), ` ${segmentKinds[kind]}`));
-    this.legend.replaceChildren(...entries, tiny ? make("span", {}, "▼ tiny") : "", make("span", {}, "Each bar is to scale, with padding."));
+    this.legend.replaceChildren(...entries, tiny ? make("span", {}, "▼ tiny") : "", make("span", {}, explanation));
   }
 
   /**
@@ -235,12 +261,11 @@ export class AddressSpace {
   segment(placed) {
     const { segment, left, width, filled } = placed;
     const across = { x: `${left}%`, width: `${width}%` };
-    const size = bytes(segment.length);
-    const labeled = !segment.run && width >= size.length * letterShare;
+    const label = labelSegment(segment, width);
     return this.clickable(placed, `segment ${segment.kind}${segment.run ? " run" : ""}`,
       svg("rect", { ...across, class: "whole", height: "100%" }),
       svg("rect", { ...across, class: "filled", y: `${100 - filled}%`, height: `${filled}%` }),
-      labeled && svg("text", { x: `${left + width / 2}%`, y: "50%" }, size));
+      label !== undefined && svg("text", { x: `${left + width / 2}%`, y: "50%" }, label));
   }
 
   /**

@@ -179,7 +179,8 @@ export class Figure {
       badge.setAttribute("data-mark", mark);
       badge.replaceChildren(...(mark ? [svg("circle", { r: 9 }), svg("path", { d: icons[mark], transform: "translate(-7 -7) scale(.875)" })] : []));
     }
-    attribute(badge, "transform", `translate(${r * 0.8} ${-r * 0.8})`);
+    const badgeScale = Math.min(r / 20, 1); // on a small node, a badge of full size would cover the number
+    attribute(badge, "transform", `translate(${r * 0.85} ${-r * 0.85}) scale(${badgeScale})`);
     const crowded = this.layout.at.size > 12; // there only what is wrong has room
     const side = labelPlace(at, this.layout);
     let y = side.y;
