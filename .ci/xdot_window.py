@@ -13,6 +13,8 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
+from typing import IO, Any
 
 # A fault shows within about four seconds. The limit allows for a busy machine; a frozen window never shows it.
 LIMIT_SECONDS = 8
@@ -26,7 +28,7 @@ dmalloc = os.path.abspath(sys.argv[1])
 cleanup = contextlib.ExitStack()
 
 
-def start(*command, **options):
+def start(*command: str, **options: Any) -> subprocess.Popen[str]:
     """Starts a process that ends with the check."""
     process = subprocess.Popen(command, text=True, **options)
     cleanup.callback(process.wait, PATIENCE_SECONDS)
@@ -34,7 +36,7 @@ def start(*command, **options):
     return process
 
 
-def wait_until(what, condition):
+def wait_until(what: str, condition: Callable[[], bool]) -> None:
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not condition():
         if time.monotonic() > deadline:
@@ -42,14 +44,22 @@ def wait_until(what, condition):
         time.sleep(0.1)
 
 
+def show_traceback(log: IO[str]) -> None:
+    """Prints the last Python exception in a log, if it has one."""
+    log.seek(0)
+    _, heading, rest = log.read().rpartition("Traceback")
+    if heading:
+        print(heading + rest[:4000], file=sys.stderr)
+
+
 class Shell:
     """A dmalloc shell that reads commands from a pipe."""
 
-    def __init__(self, *arguments, env=None):
+    def __init__(self, *arguments: str, env: dict[str, str] | None = None) -> None:
         self.process = start(dmalloc, *arguments, "--data", "heap", "--timeout", "30s", "-o", "json",
                              stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env)
 
-    def run(self, command):
+    def run(self, command: str) -> None:
         print(command, file=self.process.stdin, flush=True)
         answer = self.process.stdout.readline()
         if not answer or not json.loads(answer)["ok"]:
@@ -59,7 +69,7 @@ class Shell:
 class Screen:
     """A virtual screen whose pixels are in a file."""
 
-    def __init__(self, name):
+    def __init__(self, name: str) -> None:
         self.name = name
         self.directory = tempfile.mkdtemp(dir=".")
         server = start("Xvfb", "-displayfd", "1", "-nolisten", "tcp", "-screen", "0", "1200x800x24", "-fbdir", self.directory,
@@ -69,21 +79,24 @@ class Screen:
             sys.exit("FAIL: Xvfb did not start")
         self.env = dict(os.environ, DISPLAY=":" + display, GDK_BACKEND="x11", NO_AT_BRIDGE="1")
 
-    def pixels(self):
+    def pixels(self) -> bytes:
         with open(self.directory + "/Xvfb_screen0", "rb") as file:
             return file.read()
 
-    def has_window(self):
+    def has_window(self) -> bool:
         return self.pixels().count(b"\xff\xff\xff") > 100_000
 
-    def red_pixels(self):
+    def red_pixels(self) -> int:
         return self.pixels().count(RED)
 
-    def view(self, file):
-        start("xdot", file, "--geometry", "1200x800", env=self.env)
+    def view(self, file: str) -> None:
+        # Where GTK cannot load its icons, as in a chroot, it prints thousands of warnings. Python's errors are worth showing.
+        log = cleanup.enter_context(tempfile.TemporaryFile("w+"))
+        cleanup.callback(show_traceback, log)
+        start("xdot", file, "--geometry", "1200x800", env=self.env, stderr=log)
 
 
-def check():
+def check() -> None:
     opened, followed, from_start = screens = [Screen(name) for name in ("graph", "graph --follow", "up --graph")]
     launcher = Shell("up", "-n", "5", "--replace-after", "never", "--graph", "heap.dot")
     launcher.run("m 8 as counter")
@@ -113,7 +126,7 @@ def check():
         sys.exit(f"FAIL: {LIMIT_SECONDS} s after two nodes died, these windows did not show it: {names}")
 
     # The result means nothing if the graph had come to rest.
-    def graph():
+    def graph() -> str:
         with open("heap.dot") as file:
             return file.read()
 
