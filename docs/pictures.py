@@ -18,14 +18,16 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 DOCS = Path(__file__).resolve().parent
 PROGRAM = os.environ.get("DMALLOC", str(DOCS.parent / "bin" / "dmalloc"))
 PATIENCE = 90  # seconds, for anything that is awaited
 
 
-def until(what, condition):
+def until(what: str, condition: Callable[[], Any]) -> Any:
     """Returns the first true result of condition."""
     deadline = time.monotonic() + PATIENCE
     while not (result := condition()):
@@ -38,11 +40,11 @@ def until(what, condition):
 class Cluster:
     """A cluster and its shell."""
 
-    def __init__(self, shell, directory):
+    def __init__(self, shell: subprocess.Popen[str], directory: str) -> None:
         self.shell = shell
         self.directory = Path(directory)
 
-    def run(self, *commands):
+    def run(self, *commands: str) -> dict[str, Any]:
         """Types commands, each of which must succeed, and returns the last result."""
         for command in commands:
             print(command, file=self.shell.stdin, flush=True)
@@ -51,13 +53,13 @@ class Cluster:
                 sys.exit(f"`{command}` failed: {line or 'the shell has exited'}")
         return result
 
-    def page(self, node):
+    def page(self, node: int) -> str:
         return f"http://{self.run('nodes')['nodes'][node]['http']}/"
 
-    def draw(self, name, showing="healthy"):
+    def draw(self, name: str, showing: str = "healthy") -> None:
         """Saves the allocations graph, once it is current and contains a text."""
 
-        def graph():
+        def graph() -> str | bool:
             self.run("graph heap.dot")
             text = (self.directory / "heap.dot").read_text()
             return showing in text and "out of date" not in text and "not loaded" not in text and text
@@ -68,7 +70,7 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def cluster(*flags):
+def cluster(*flags: str) -> Iterator[Cluster]:
     with tempfile.TemporaryDirectory() as directory:
         command = [PROGRAM, "up", "--quiet", "--yes", "-o", "json", *flags]
         pipe = subprocess.PIPE
@@ -77,7 +79,7 @@ def cluster(*flags):
             yield Cluster(shell, directory)
 
 
-def crop(svg):
+def crop(svg: str) -> str:
     """Cuts off the blank space that a graph reserves for a growing heap."""
     margin = 4
     # The graph's y coordinates are negative, and end with 0 at the bottom. The first polygon is the white sheet.
@@ -88,7 +90,7 @@ def crop(svg):
     return re.sub(r'(viewBox="\S+ \S+ \S+ )[\d.]+', rf"\g<1>{height}", svg, count=1)
 
 
-def save(name, content):
+def save(name: str, content: bytes) -> None:
     (DOCS / name).write_bytes(content)
     print(f"wrote docs/{name}")
 
@@ -96,7 +98,7 @@ def save(name, content):
 class Browser:
     """A tab of headless Chromium, which takes DevTools commands on a pipe. Each message is JSON, and ends with a zero byte."""
 
-    def __init__(self, commands, replies):
+    def __init__(self, commands: int, replies: int) -> None:
         self.commands = commands
         self.replies = replies
         self.received = b""
@@ -105,7 +107,7 @@ class Browser:
         target = self.call("Target.createTarget", url="about:blank")
         self.session = self.call("Target.attachToTarget", flatten=True, **target)
 
-    def call(self, method, **params):
+    def call(self, method: str, **params: Any) -> dict[str, Any]:
         self.last_id += 1
         request = {"id": self.last_id, "method": method, "params": params, **self.session}
         os.write(self.commands, json.dumps(request).encode() + b"\0")
@@ -115,7 +117,7 @@ class Browser:
             sys.exit(f"Chromium refused {method}: {reply['error']}")
         return reply["result"]
 
-    def receive(self):
+    def receive(self) -> dict[str, Any]:
         while b"\0" not in self.received:
             ready, _, _ = select.select([self.replies], [], [], PATIENCE)
             more = os.read(self.replies, 1 << 20) if ready else b""
@@ -125,30 +127,30 @@ class Browser:
         message, _, self.received = self.received.partition(b"\0")
         return json.loads(message)
 
-    def evaluate(self, expression):
+    def evaluate(self, expression: str) -> Any:
         reply = self.call("Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True)
         return reply["result"].get("value")
 
-    def until(self, what, expression):
+    def until(self, what: str, expression: str) -> None:
         until(what, lambda: self.evaluate(f"(async () => Boolean({expression}))()"))
 
-    def until_text(self, selector, text):
+    def until_text(self, selector: str, text: str) -> None:
         self.until(f"{text!r} on the page", f"document.querySelector({selector!r}).innerText.includes({text!r})")
 
-    def open(self, url, width, height):
+    def open(self, url: str, width: int, height: int) -> None:
         self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "light"}])
         self.call("Page.navigate", url=url)
         self.until("the dashboard", "document.querySelector('#link-state[data-live]')")
 
-    def shoot(self, name, selector):
+    def shoot(self, name: str, selector: str) -> None:
         box = self.evaluate(f"document.querySelector({selector!r}).getBoundingClientRect().toJSON()")
         clip = {"scale": 1, **{key: box[key] for key in ("x", "y", "width", "height")}}
         save(name, base64.b64decode(self.call("Page.captureScreenshot", clip=clip)["data"]))
 
 
 @contextlib.contextmanager
-def browser():
+def browser() -> Iterator[Browser]:
     program = shutil.which("chromium") or shutil.which("google-chrome") or sys.exit("the screenshots need Chromium; install it")
     its_input, commands = os.pipe()
     replies, its_output = os.pipe()
@@ -170,7 +172,7 @@ def browser():
                 os.close(replies)
 
 
-def readme():
+def readme() -> None:
     """The session of the README."""
     with cluster("-n", "5") as c:
         c.run("m 100", "w _ 11 hello world", "kill 0")
@@ -179,7 +181,7 @@ def readme():
         c.draw("allocations.svg", showing="company 1: degraded  nodes 0 (dead), 1★")
 
 
-def allocator():
+def allocator() -> None:
     """The examples of allocator.md."""
     with cluster("-n", "3", "--companies", "1") as c:
         c.run("m 128 as a", "m 32 as b", "m 64 as c", "m 32 as d", "f a", "f c")
@@ -192,7 +194,7 @@ def allocator():
         c.draw("coalescing-after.svg")
 
 
-def fill(c):
+def fill(c: Cluster) -> None:
     """Gives a cluster of five companies of 1 MiB each some holes, an allocation that spans three of them, and a table."""
     c.run("m 2MiB as video", "w video 14 frame 1 of 900")
     blocks = {"index": "96k", "cache": "160k", "log": "48k", "draft": "64k", "photo": "200k", "queue": "120k"}
@@ -204,7 +206,7 @@ def fill(c):
     c.run("f draft", "f cache", "f scratch")
 
 
-def heap():
+def heap() -> None:
     """A fuller heap, with a dead node."""
     with cluster("-n", "5", "--memory", "3MiB") as c:
         fill(c)
@@ -212,21 +214,22 @@ def heap():
         c.draw("heap.svg", showing="company 5: degraded")
 
 
-def page():
+def page() -> None:
     """The dashboard of that heap, with a dead node and a slow link."""
     with cluster("-n", "5", "--memory", "3MiB") as c, browser() as b:
         fill(c)
-        b.open(c.page(1), 1366, 1040)
+        b.open(c.page(1), 1366, 1080)
         b.evaluate("document.querySelector('#power').click()")
         c.run("slow 3 4 20ms", "kill 0")
         b.until_text("#health", "degraded")
         b.until_text("body", "company 1: node")
         b.until_text("#data", "accounts")
         b.until("every bar", "document.querySelectorAll('.strip:has(.segment)').length === 5")
+        b.until("the end of the elections' animations", "document.getAnimations().length === 0")
         b.shoot("page.png", "body")
 
 
-def raft():
+def raft() -> None:
     """The Raft panel while the votes of an election are on their way."""
     with cluster("--learn", "-n", "5") as c, browser() as b:
         b.open(c.page(1), 1200, 1000)
@@ -260,7 +263,7 @@ def raft():
 SCENES = {scene.__name__: scene for scene in (readme, allocator, heap, page, raft)}
 
 
-def main(names):
+def main(names: list[str]) -> None:
     if not set(names) <= SCENES.keys():
         sys.exit(f"{__doc__}\nThe scenes are: {', '.join(SCENES)}")
     if not shutil.which(PROGRAM):
