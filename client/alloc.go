@@ -123,7 +123,8 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			}
 			if hold.IsRefusal(err) {
 				isOnlyCompany := len(h.directory().Companies) == 2 // besides the directory
-				if isOnlyCompany || hold.RefusedBy(err, directoryCompany) {
+				noAlternative := isOnlyCompany || hold.RefusedBy(err, directoryCompany)
+				if noAlternative && hold.IsImpatient(ctx) { // compatibility: other callers get OutOfMemory below
 					return a, err
 				}
 				held = err
@@ -156,7 +157,8 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 
 		a, again, err := h.mallocSpanning(ctx, size, o)
 		if held != nil && !again && message.CodeOf(err) == message.OutOfMemory {
-			return a, message.Errorf(message.OutOfMemory, "cannot allocate %s: the other companies lack the space, and %v", message.SizeText(size), held)
+			return a, message.Errorf(message.OutOfMemory,
+				"cannot allocate %s: no other company has the space, and %v", message.SizeText(size), held)
 		}
 		if !again || try >= lastSpanningTry {
 			return a, err

@@ -4,8 +4,10 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/command/hold"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -21,6 +23,8 @@ const (
 
 // holdWatch is what the nodes have told a client about a hold. It is safe for concurrent use.
 type holdWatch struct {
+	notified atomic.Bool // a request that still waits has told the user of the hold
+
 	mu        sync.Mutex // guards the fields below
 	lastQuery time.Time
 	asOf      time.Time         // when the question was sent to which reply is the answer
@@ -140,18 +144,21 @@ func (r *request) declinesHold(ctx context.Context) bool {
 // waitsForSteps reports whether the request keeps trying a company that it knows to be held (HOLD2, HOLD3).
 func (r *request) waitsForSteps(ctx context.Context) bool {
 	stepsMayDecide := r.outcome.logged && r.mayBeApplied()
-	impatient := r.intent.listing != nil || hold.IsImpatient(ctx)
-	return stepsMayDecide || !impatient
+	return stepsMayDecide || !hold.IsImpatient(ctx)
 }
 
-// notifyOfHold tells the user once that the request waits for a held company. It reports whether there is such a hold.
+// notifyOfHold tells the user that the request waits for a held company. Of the requests that wait at the same time, only one does
+// so. It reports whether there is such a hold.
 func (r *request) notifyOfHold(ctx context.Context) bool {
 	b, found := r.findHold()
-	if found && !r.holdNotified && r.waitsForSteps(ctx) {
+	if !found {
+		return false
+	}
+	if r.waitsForSteps(ctx) && r.h.holds.notified.CompareAndSwap(false, true) {
 		r.holdNotified = true
 		r.h.notify("waiting, because " + hold.Explain(b.company, b.obstacle, ""))
 	}
-	return found
+	return true
 }
 
 // explainHold rewords the error of a request that has given up, if a hold is why it did not finish. It keeps the code (HOLD1). state
@@ -172,4 +179,22 @@ func (r *request) explainHold(err error, state string) error {
 		return message.Errorf(code, "%s", hold.Explain(b.company, b.obstacle, state))
 	}
 	return hold.Refuse(code, b.company, b.obstacle, state)
+}
+
+// refuseIfHeld fails if an impatient caller's steering (admin.Steered) would refuse one of the transaction's parts. A refusal
+// during the commit would come too late: the other parts would stay prepared, and lock their data until the hold ends.
+func (tx *Tx) refuseIfHeld(ctx context.Context) error {
+	if !hold.IsImpatient(ctx) {
+		return nil
+	}
+
+	parts, _ := tx.parts() // the commit reports an error
+	for company := range parts {
+		m := message.New(message.PREPARE)
+		m.Company = company
+		if _, err := rpc.ConfinementOf(ctx).OnlyNode(m); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/command/hold"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/sys/wait"
@@ -123,6 +124,9 @@ func (h *Heap) outageIn(report health.Report, d *message.Directory, overdue bool
 			why = rpc.NoMajority(c.Owners, c.Missing)
 		case len(health.MayLead(answering, len(c.Owners), cuts)) == 0:
 			why = "an injected fault separates its owners"
+		case overdue && c.Leader == nil && c.Why == health.Held:
+			found.Companies[c.ID] = hold.Refuse(message.Unavailable, c.ID, hold.NoLeader, "")
+			continue
 		case awaitsLostDirectory, overdue && c.Leader == nil:
 			why = "it has no leader"
 		default:

@@ -152,6 +152,9 @@ func (r *request) close() {
 	if r.notified && !r.gaveUp { // the wait that the user was told of is over, so a later one may be reported again
 		h.waitNotified.Store(false)
 	}
+	if r.holdNotified {
+		h.holds.notified.Store(false)
+	}
 
 	for _, t := range s.inFlight {
 		h.cfg.Carrier.Forget(t.id)

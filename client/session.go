@@ -227,6 +227,12 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		}
 	}
 
+	if changes > 0 && !s.inDoubt {
+		if err := s.tx.refuseIfHeld(ctx); err != nil { // the session stays open, for another Commit or for Abort
+			return Committed{}, err
+		}
+	}
+
 	// commitOnce applies the transaction at most once under s.id. A call after an unknown outcome is a retry, and states its age,
 	// which is the time since the first call. Each of commitOnce's attempts gets a new Tx, into which the session's items are
 	// copied.

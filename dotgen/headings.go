@@ -194,7 +194,9 @@ func (d *heapDrawing) heading(s *section, x, y, width int) {
 	id := s.company.ID.String()
 	fill := headingFill(s.company.State)
 	name := "company " + id
-	if fill != fillHealthy {
+	if s.company.Why == health.Held {
+		name += ": held"
+	} else if fill != fillHealthy {
 		name += ": " + string(s.company.State)
 	}
 	ink := "black"

@@ -29,15 +29,13 @@ func (s *Shell) Held() (_ message.CompanyID, held bool) {
 // SetHeld records that a company is held, or with nil that none is.
 func (s *Shell) SetHeld(id *message.CompanyID) { s.held.Store(id) }
 
-// withHoldPatience decides whether a command's requests wait for a held company that refuses them. They do so only in a script that
-// has chosen its timeout and has not begun the hold, because another shell may then be about to take the steps.
+// withHoldPatience lets a command that was typed at the prompt give up on a held company, because the user needs the prompt to
+// take the steps. A script waits until its timeout, since another shell may be about to take them (HOLD3).
 func (s *Shell) withHoldPatience(ctx context.Context) (_ context.Context, end func()) {
-	_, knowsOfHold := s.Held()
-	choseTimeout := s.Options.AdaptTimeout == nil
-	if choseTimeout && !knowsOfHold && !s.Options.Interactive {
-		return ctx, func() {}
+	if s.Options.Interactive {
+		return hold.Impatient(ctx)
 	}
-	return hold.Impatient(ctx)
+	return ctx, func() {}
 }
 
 // blameHold names a hold as a possible cause of an error that looks like an outage. The client explains the requests that it has
@@ -64,7 +62,7 @@ func (s *Shell) blameHold(ctx context.Context, err error) error {
 // holdLookup is the most that blameHold delays an error.
 const holdLookup = 250 * time.Millisecond
 
-// runner returns the function that runs a command, which is normally Verb.Run. During a hold, it goes through Feature.HeldChange instead.
+// runner returns the function that runs a command, which is normally Verb.Run. During a hold, it is Feature.HeldChange.
 func (s *Shell) runner(c *Call) func(*Shell, *Call) (Result, error) {
 	if _, held := s.Held(); held {
 		for _, f := range features {

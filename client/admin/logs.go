@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/hold"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/message"
@@ -187,6 +188,15 @@ type logSource struct {
 
 func (s logSource) leads() bool { return s.status.Leader != nil && *s.status.Leader == s.node }
 
+// leaderlessNote tells the user that the operations come from a replica that does not lead.
+func (s logSource) leaderlessNote() string {
+	shown := fmt.Sprintf("showing the copy of node %s, which may be behind", s.node)
+	if s.status.Held {
+		return hold.Explain(s.status.Company, hold.NoLeader, shown)
+	}
+	return fmt.Sprintf("company %s has no reachable leader; %s", s.status.Company, shown)
+}
+
 // logSources chooses a node for each company: the leader in the highest term or, if there is none, the replica that has applied most.
 func (ac AdminClient) logSources(ctx context.Context, d *message.Directory) map[message.CompanyID]logSource {
 	replicas := map[message.CompanyID][]logSource{}
@@ -280,8 +290,7 @@ func (ac AdminClient) assignLogSources(
 		source, found := sources[c.ID]
 		if found {
 			if !source.leads() && !fixed {
-				notes = append(notes, fmt.Sprintf(
-					"company %s has no reachable leader; showing the copy of node %s, which may be behind", c.ID, source.node))
+				notes = append(notes, source.leaderlessNote())
 			}
 			byNode[source.node] = append(byNode[source.node], c.ID)
 			continue

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"dmalloc/client/admin"
@@ -29,7 +28,8 @@ import (
 //  3. After each later command, takeDecided checks the logs, and reports the writes whose entries are committed or replaced.
 //
 // A committed entry need not end its command. For a name, the leader appends a second entry before it replies, so the write
-// stays pending. A command that cannot run in the background is refused before it sends its change (refuseChanges).
+// stays pending. At the prompt, a command that cannot run in the background is refused before it sends its change
+// (refuseChanges). In a script, it waits for steps from another shell.
 
 // maxPendingWrites bounds the commands that wait for a held company.
 const maxPendingWrites = 12
@@ -58,9 +58,14 @@ type proposal struct {
 
 // heldChange runs a change during a hold. If it goes to the held company, it returns as soon as the leader has appended it.
 func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	impatient := holding.IsImpatient(c.Ctx)
 	if !s.CanDetach(c) {
-		return refuseChanges(s, c)
+		if impatient {
+			c.Ctx = refuseChanges(c.Ctx, s)
+		}
+		return c.Verb.Run(s, c)
 	}
+
 	id, held, _ := heldCompany(s, c)
 	if !held {
 		return c.Verb.Run(s, c)
@@ -78,8 +83,9 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	steer := func(m *message.Message, only message.NodeID) (message.NodeID, error) {
 		leader := newestLeader(v)
 		switch {
-		case m.Company != id && needsHeld(c.Ctx, s, m, id):
-			return 0, holding.Refuse(message.Timeout, id, holding.NotPending, "nothing was changed") // HOLD1: the wait would time out
+		case m.Company != id && impatient && needsHeld(c.Ctx, s, m, id):
+			// HOLD1: a script gets Timeout here, after its wait.
+			return 0, holding.Refuse(message.Timeout, id, holding.NotPending, "nothing was changed")
 		case m.Company != id:
 			return only, nil
 		case full:
@@ -119,18 +125,18 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	})
 }
 
-// refuseChanges runs a command in the foreground, and refuses any change that it tries to send to the held company.
-func refuseChanges(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	var ended atomic.Bool // background work that the command starts keeps the values of its context
-	defer ended.Store(true)
-
+// refuseChanges returns a context in which a command cannot send a change that would wait for the held company. ctx must be
+// from holding.Impatient.
+func refuseChanges(ctx context.Context, s *repl.Shell) context.Context {
 	cluster := heap(s)
-	ctx, timeout := c.Ctx, s.Timeout
-	refuse := func(m *message.Message, only message.NodeID) (message.NodeID, error) {
+	timeout := s.Timeout
+	return admin.Steered(ctx, func(m *message.Message, only message.NodeID) (message.NodeID, error) {
 		id, held := s.Held()
-		if !held || ended.Load() {
+		commandEnded := !holding.IsImpatient(ctx) // background work that the command starts keeps the values of its context
+		if !held || commandEnded {
 			return only, nil
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		if m.Company != id && !needsHeld(ctx, s, m, id) {
@@ -143,9 +149,7 @@ func refuseChanges(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return only, nil
 		}
 		return 0, refusal(v, "the change was not sent") // an earlier step or attempt of the command may have had an effect
-	}
-	c.Ctx = admin.Steered(c.Ctx, refuse)
-	return c.Verb.Run(s, c)
+	})
 }
 
 // needsHeld reports whether a change to another company would wait for the held one, because it creates or removes a name.

@@ -207,6 +207,8 @@ func (f *frame) note(c picture.Company) cell {
 	switch {
 	case c.Unknown:
 		return styled("no owner is reachable", bad)
+	case c.Leader == nil && c.Why == health.Held: // no timer runs that would end this
+		return styled("held, no leader: use `raft timeout`", bad)
 	case c.Leader == nil && c.LostMS > 0 && f.NowMS >= c.LostMS: // LostMS is when it lost its leader
 		lost := f.NowMS - c.LostMS
 		if lost < 10_000 { // show tenths, because an election takes less than a second

@@ -80,8 +80,8 @@ func MayNeed(m *message.Message, other message.CompanyID) bool {
 type impatientKey struct{}
 
 // Impatient returns a context whose requests fail as soon as they find that a held company cannot accept them. It is for a caller
-// that has not chosen its timeout, or that would have to take the steps itself. The effect lasts until the call of end, so that
-// background work that inherits the context's values waits as usual.
+// that would have to take the steps itself. The effect lasts until the call of end, so that background work that inherits the
+// context's values waits as usual.
 func Impatient(ctx context.Context) (_ context.Context, end func()) {
 	ended := new(atomic.Bool)
 	return context.WithValue(ctx, impatientKey{}, ended), func() { ended.Store(true) }

@@ -106,6 +106,7 @@ func (l *Listing) EndAt(last message.Addr) (next message.Addr) {
 // Gaps returns what has been recorded so far.
 func (l *Listing) Gaps() (gaps Gaps) {
 	l.update(func(g *Gaps) { gaps = *g })
+	gaps.held = cmp.Or(gaps.held, l.Outage().held())
 	return gaps
 }
 

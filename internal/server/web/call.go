@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/internal/command/byname"
-	"dmalloc/internal/command/hold"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/text"
@@ -132,18 +131,7 @@ func (c *Call) context(total, step time.Duration) (context.Context, context.Canc
 	if step > 0 {
 		ctx = wait.WithStepTimeout(ctx, step)
 	}
-
-	// A held company may refuse requests for hours, so only a stream, or a caller that has chosen its timeout, waits for it.
-	if !c.streaming && c.Query.Get("timeout") == "" {
-		var end func()
-		ctx, end = hold.Impatient(ctx)
-		stop := cancel
-		cancel = func() {
-			end()
-			stop()
-		}
-	}
-	return withCallerCheck(ctx, cancel), cancel
+	return withCallerCheck(ctx, cancel), cancel // lets the work detect at once that the caller has closed its connection
 }
 
 // Multistep declares that the request makes several calls to the heap. From now on, those calls fail if a snapshot is restored

@@ -30,10 +30,10 @@ func Unready(v View, id message.NodeID) string {
 		if why := ev.unreliable(c, id); why != "" {
 			return why
 		}
-		if c.Why == Held {
-			return fmt.Sprintf("company %s is held until `raft release`", c.ID)
-		}
 		if c.State == Unavailable || !knowsLeader(s, c.ID) {
+			if isHeld(s, c.ID) {
+				return fmt.Sprintf("company %s is held until `raft release`", c.ID)
+			}
 			return fmt.Sprintf("node %s reaches no leader of company %s that has a majority", id, c.ID)
 		}
 	}
@@ -45,6 +45,11 @@ func knowsLeader(s message.NodeStatus, c message.CompanyID) bool {
 	return slices.ContainsFunc(s.Replicas, func(r message.ReplicaStatus) bool {
 		return r.Company == c && r.Leader != nil
 	})
+}
+
+// isHeld reports whether a node's replica of a company is under the fault `raft hold`. A node's view does not list the faults.
+func isHeld(s message.NodeStatus, c message.CompanyID) bool {
+	return slices.ContainsFunc(s.Replicas, func(r message.ReplicaStatus) bool { return r.Company == c && r.Held })
 }
 
 // unreliable returns why a company cannot count on one of its voters if another fails, or "" if it can.
