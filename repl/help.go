@@ -77,7 +77,7 @@ func (s *Shell) help(c *Call) (Result, error) {
 	case 0:
 		return helpUnknown(subject, width)
 	case 1:
-		return found[0].help(c.Args[1:], width, s.screenRows())
+		return found[0].help(c.Args[1:], width, s.ScreenRows())
 	}
 	return Result{}, ambiguous(c.Args[0].Text, found)
 }
@@ -152,8 +152,8 @@ func (v *Verb) help(args []Word, width, rows int) (Result, error) {
 	return r, nil
 }
 
-// screenRows returns how many rows of an interactive shell's screen are left between two prompts. It returns 0 for a script.
-func (s *Shell) screenRows() int {
+// ScreenRows returns how many rows of an interactive shell's screen are left between two prompts. It returns 0 for a script.
+func (s *Shell) ScreenRows() int {
 	_, height := terminalSize(s.Options.Out)
 	if !s.Options.Interactive || height == 0 {
 		return 0

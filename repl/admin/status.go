@@ -35,12 +35,12 @@ func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	text := statusText
+	text := tty.Fold(statusText(r), s.Console.Width())
 	if s.ForPeople() {
-		text = briefStatusText
+		text = screenStatusText(r, s.Console.Width(), s.ScreenRows())
 	}
 	result := repl.Result{
-		Text:    tty.Fold(text(r), s.Console.Width()),
+		Text:    text,
 		Columns: []string{"what", "id", "state", "missing", "revive", "why"},
 		Rows:    statusRows(r),
 		Fields: []repl.Field{
@@ -94,12 +94,16 @@ func writeFaults(b *strings.Builder, faults []health.Fault) {
 	}
 }
 
-// writeSettings writes the cluster's identity and settings, and the state of its snapshots and backups.
-func writeSettings(b *strings.Builder, r health.Report) {
-	c := r.Cluster
+func writeIdentity(b *strings.Builder, c health.Cluster) {
 	versions := cmp.Or(strings.Join(c.Versions, ", "), "unknown")
 	fmt.Fprintf(b, "cluster %s: %d of %s reachable, version %s\n",
 		format.Escape(c.ID, false), c.Answering, plural.Count(c.Nodes, "node"), format.Escape(versions, false))
+}
+
+// writeSettings writes the cluster's identity and settings, and the state of its snapshots and backups.
+func writeSettings(b *strings.Builder, r health.Report) {
+	c := r.Cluster
+	writeIdentity(b, c)
 	fmt.Fprintf(b, "replication: %s per company%s, acks %s\n",
 		plural.Count(c.Replicas, "owner"), replicasText(r), format.Escape(c.Acks, false))
 	fmt.Fprintf(b, "%s\n", format.Escape(c.ToleranceText(), false))

@@ -7,24 +7,41 @@ import (
 
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/plural"
+	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 )
 
-// briefStatusText formats a report for a terminal. It states each fault once, with the command that ends it, and then the effects.
-// Nodes or companies with the same problem share a line, so the length hardly depends on the size of the cluster.
-func briefStatusText(r health.Report) string {
+// screenStatusText formats a report for a terminal. If it would need more than the given rows, it leaves out the settings, but
+// never a problem. rows is 0 if there is no limit.
+func screenStatusText(r health.Report, width, rows int) string {
+	text := tty.Fold(briefStatusText(r, writeSettings), width)
+	fits := rows == 0 || strings.Count(text, "\n") <= rows
+	if fits || r.State == health.Healthy {
+		return text
+	}
+	return tty.Fold(briefStatusText(r, writeEssentials), width)
+}
+
+// writeEssentials writes the lines of writeSettings that a fault can change.
+func writeEssentials(b *strings.Builder, r health.Report) {
+	writeIdentity(b, r.Cluster)
+	fmt.Fprintf(b, "%s\n", format.Escape(r.Cluster.ToleranceText(), false))
+	b.WriteString(r.Backup.Text())
+}
+
+// briefStatusText states each fault once, with the command that ends it, and then the effects. Nodes or companies with the same
+// problem share a line, so the length hardly depends on the size of the cluster.
+func briefStatusText(r health.Report, writeCluster func(*strings.Builder, health.Report)) string {
 	var b strings.Builder
 	writeVerdict(&b, r, r.Headline())
-	writeSettings(&b, r)
+	writeCluster(&b, r)
 	if r.State != health.Healthy {
 		b.WriteString("\n")
 	}
 
 	writeNodeGroups(&b, r)
-	writeFaults(&b, slices.DeleteFunc(slices.Clone(r.Faults), func(f health.Fault) bool {
-		return isStatedElsewhere(f, r)
-	}))
+	writeFaultGroups(&b, r)
 	writeCompanyGroups(&b, r)
 	for _, p := range registerProblems(r.Registers) {
 		fmt.Fprintf(&b, "registers: %s, %s\n", p.state, p.why)
@@ -32,6 +49,17 @@ func briefStatusText(r health.Report) string {
 	writeHealthyCount(&b, r)
 	writeWarnings(&b, r.OtherWarnings())
 	return b.String()
+}
+
+// writeFaultGroups lists the injected faults that no other line states. Those that one command ends share a line.
+func writeFaultGroups(b *strings.Builder, r health.Report) {
+	unstated := slices.DeleteFunc(slices.Clone(r.Faults), func(f health.Fault) bool { return isStatedElsewhere(f, r) })
+	describe := func(f health.Fault) string { return format.Escape(f.Fault, false) + format.TimeLeft(f) }
+	for remedy, faults := range format.GroupBy(unstated, health.Fault.Ends) {
+		fmt.Fprintf(b, "injected %s: %s; run `%s` to end %s\n",
+			plural.Noun(len(faults), "fault"), strings.Join(format.Map(faults, describe), "; "),
+			remedy, plural.Choose(len(faults), "it", "them"))
+	}
 }
 
 // isStatedElsewhere reports whether the line of a node or a company states an injected fault.
@@ -111,7 +139,7 @@ func writeCompanyGroups(b *strings.Builder, r health.Report) {
 func companyProblem(c health.Company) problem {
 	why := c.Why
 	if why == health.Held {
-		return problem{string(c.State), why + "; run `raft release` to end that"}
+		return problem{"held", "so it advances only by `raft step`; run `raft release`"}
 	}
 
 	onlyCutOff := c.State == health.Degraded && len(c.CutOff) > 0 && len(c.Missing)+len(c.Broken) == 0
