@@ -130,6 +130,7 @@ func rareOperations() []Operation {
 			family:  members,
 			fits:    survivesANode,
 		},
+		{Name: "demo", perform: outage(demoAmongKills)},
 		{Name: "node add", perform: addNode, family: members},
 		{Name: "node remove", perform: removeSomeNode, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "lose a node", perform: outage(loseNode), nodes: 4, family: members, fits: hasSpareNode},
