@@ -19,6 +19,7 @@ import (
 const (
 	holdSuspectAfter  = 200 * time.Millisecond // how long a request waits before it asks about a hold
 	holdQueryInterval = 100 * time.Millisecond // between two such questions of all the requests of a client
+	holdRefusalGrace  = time.Second            // how long an impatient request retries a held leader that refuses it
 )
 
 // holdWatch is what the nodes have told a client about a hold. It is safe for concurrent use.
@@ -133,12 +134,19 @@ func (r *request) liveNodeHasRequest() bool {
 // declinesHold reports whether the request should end now, because a held company refuses it and its caller does not want to
 // wait for the user's steps.
 func (r *request) declinesHold(ctx context.Context) bool {
-	if _, found := r.findHold(); !found {
+	b, found := r.findHold()
+	if !found || r.waitsForSteps(ctx) {
 		return false
 	}
+	if b.obstacle == hold.NoLeader {
+		return true
+	}
+
+	// The leader may serve the request without any step. The followers' redirects only show that it is slow, and it may refuse a
+	// read once because it could not confirm its leadership in time.
 	blocked := r.outcome.blocked.code
-	refused := blocked != message.Done && blocked != message.Timeout && !r.outcome.leased
-	return refused && !r.waitsForSteps(ctx)
+	refusedByLeader := blocked != message.Done && blocked != message.Timeout && blocked != message.NotLeader
+	return refusedByLeader && !r.outcome.leased && time.Since(r.begin) > holdRefusalGrace
 }
 
 // waitsForSteps reports whether the request keeps trying a company that it knows to be held (HOLD2, HOLD3).
