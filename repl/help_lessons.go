@@ -55,3 +55,12 @@ func helpLessons(words []Word, width int) (_ Result, ok bool, _ error) {
 	r.Fields = []Field{{lessonsTopic, all}}
 	return r, true, nil
 }
+
+// lessonTitles returns a passage for each lesson, for the search.
+func lessonTitles() (all []passage) {
+	course, _ := lesson.Parse(docs.Lessons) // `h lessons` reports a malformed page
+	for _, l := range course.Lessons {
+		all = append(all, passage{Subject: fmt.Sprint("lesson ", l.Number), Text: l.Title, lesson: true})
+	}
+	return all
+}

@@ -29,9 +29,10 @@ func firstScreen(width int, heading func(string) string) string {
 		}
 	}
 
+	const start = "New here? Try `m 100`, `w _ 5 hello`, `r _ 5`, `t`. To learn Raft, try `lesson`."
 	const more = "`h all` lists every command. `h WORD` explains or searches: `h kill`, `h vote`."
 	commands := heading("BASIC COMMANDS") + "\n" + twoColumns(rows, width)
-	advice := tty.Fold("\n"+newcomer+"\n"+more+"\n\n", width)
+	advice := tty.Fold("\n"+start+"\n"+more+"\n\n", width)
 	topicsHeading := heading("TOPICS") + " (`h TOPIC`; `h topics` also lists the terms)\n"
 	topics := tty.Fold(topicNames(groups[1:])+", "+errorsTopic+", "+keysTopic+"\n", width)
 	return commands + advice + topicsHeading + topics

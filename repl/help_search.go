@@ -15,6 +15,15 @@ import (
 type passage struct {
 	Subject string `json:"subject"`
 	Text    string `json:"text"`
+	lesson  bool   // the text is a lesson's title, and the subject is also the command that starts the lesson
+}
+
+// command returns what to type for more. For a lesson that is not `h`, which would give away the answers.
+func (p passage) command() string {
+	if p.lesson {
+		return p.Subject
+	}
+	return "h " + p.Subject
 }
 
 var sentenceEnd = regexp.MustCompile(`(\S\.) `)
@@ -23,13 +32,14 @@ var sentenceEnd = regexp.MustCompile(`(\S\.) `)
 func passages() (all []passage) {
 	add := func(subject string, texts ...string) {
 		for line := range strings.Lines(sentenceEnd.ReplaceAllString(strings.Join(texts, "\n"), "$1\n")) {
-			all = append(all, passage{subject, strings.TrimSpace(line)})
+			all = append(all, passage{Subject: subject, Text: strings.TrimSpace(line)})
 		}
 	}
 
 	for _, t := range slices.Concat(terms, groups) {
 		add(t.name, t.text)
 	}
+	all = append(all, lessonTitles()...)
 	for _, v := range verbs() {
 		add(v.Name, v.Does)
 		add(v.Name, v.Each...)
@@ -124,10 +134,10 @@ func searchResult(query string, found []passage, width int) Result {
 	}
 
 	best := found[:min(len(found), maxQuoted)]
-	quoted := format.Map(best, func(p passage) []string { return []string{"h " + p.Subject, p.Text} })
+	quoted := format.Map(best, func(p passage) []string { return []string{p.command(), p.Text} })
 	r.Text = "Help that mentions " + message.Quote(query) + ":\n" + twoColumns(quoted, width)
 
-	others := format.Map(found[len(best):], func(p passage) string { return "h " + p.Subject })
+	others := format.Map(found[len(best):], passage.command)
 	if len(others) > 0 {
 		r.Text += tty.Fold("See also: "+codes(others)+"\n", width)
 	}

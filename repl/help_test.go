@@ -172,6 +172,9 @@ func TestHelpLookup(t *testing.T) {
 		{"h Followers", "\nh heartbeat ", ""},
 		{"h fsync", "\nh disk ", ""},
 		{"h double free", "\nh allocator ", ""},
+		{"h figure 8", "\nlesson 7 ", ""},
+		{"h figure", "\nlesson 7 ", ""},
+		{"h split vote", "\nlesson 6 ", ""},
 		{"h hearbeat", "", "did you mean `h heartbeat`?"},
 		{"h canddiate", "", "did you mean `h candidate`?"},
 		{"h xyzzy plugh", "", "no help for \"xyzzy plugh\"; `h` lists"},
@@ -192,9 +195,14 @@ func TestHelpKnowsLearnersWords(t *testing.T) {
 }
 
 func TestInteractiveHelpIsOneScreen(t *testing.T) {
-	if text := firstScreen(80, strings.ToUpper); strings.Count(text, "\n") > 22 {
+	text := firstScreen(80, strings.ToUpper)
+	if strings.Count(text, "\n") > 22 {
 		t.Errorf("this does not fit between two prompts:\n%s", text)
 	}
+	if !strings.Contains(text, "Raft, try `lesson`") {
+		t.Errorf("the first screen does not mention the lessons:\n%s", text)
+	}
+
 	p := startShell(t, os.DevNull, "NO_COLOR=1", "PAGER=cat >/dev/null") // it would swallow the text
 	p.expect("dmalloc n0> ")
 	p.send("h\r")
