@@ -35,10 +35,16 @@ func (s *Shell) resolveName(c *Call, name string) (message.Addr, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	a, err := s.Heap.Named(ctx, name)
-	if message.CodeOf(err) == message.NotAllocated {
-		return 0, message.Errorf(message.InvalidArgument, "no allocation is named %s; run `name ls` to list the names, or give an address such as 0x500000001000", message.Quote(name))
+	if message.CodeOf(err) != message.NotAllocated {
+		return a, err
 	}
-	return a, err
+
+	if s.isPendingName(name) {
+		return 0, message.Errorf(message.InvalidArgument,
+			"no allocation is named %s yet, because `m` is still pending; %s", message.Quote(name), pendingAdvice)
+	}
+	return 0, message.Errorf(message.InvalidArgument,
+		"no allocation is named %s; run `name ls` to list the names, or give an address such as 0x500000001000", message.Quote(name))
 }
 
 // QuickDirectory returns the directory as the shell's node knows it, or nil after QuickTimeout.

@@ -16,6 +16,8 @@ import (
 // Console serializes all output: results go to out, and everything else to err. It keeps the spinner, notices and the trace, which
 // come from other goroutines, from mixing within a line.
 type Console struct {
+	outer *Console // that of the command for which this one collects output, and which shows the progress (Shell.RunNested); or nil
+
 	mu       sync.Mutex // guards what follows
 	out      *bufio.Writer
 	err      io.Writer
@@ -26,7 +28,6 @@ type Console struct {
 	written  bool // something has been written to out
 	reserved bool // out is reserved for a file, such as a snapshot or an export, so results go to err (binary_output.go)
 
-	nested        bool // it collects the output for another command, which shows the progress (Shell.RunNested)
 	outIsTerminal bool
 	errIsTerminal bool       // err is a terminal that can redraw a line
 	Width         func() int // columns of the terminal, or 0 if out is not one

@@ -87,6 +87,8 @@ type Detached struct {
 	cancel context.CancelFunc
 	shell  *Shell         // the copy in which it runs
 	claim  referenceClaim // the reference, such as `_`, that it should set
+	name   string         // the name that it should give to a new allocation, or ""
+	nested bool           // another command has run it, not the user
 	result Result
 	err    error
 }
@@ -106,10 +108,16 @@ func (s *Shell) Detach(ctx context.Context, c *Call) *Detached {
 	inner.Ask = nil
 
 	d := &Detached{
-		Line:  c.Verb.Name + " " + strings.TrimSpace(c.rawArgs),
-		Done:  done,
-		shell: &inner,
-		claim: s.claim,
+		Line:   c.Verb.Name + " " + strings.TrimSpace(c.rawArgs),
+		Done:   done,
+		shell:  &inner,
+		claim:  s.claim,
+		name:   newName(c),
+		nested: s.Console.outer != nil,
+	}
+	if d.name != "" {
+		running := slices.DeleteFunc(slices.Clone(s.naming), (*Detached).hasEnded)
+		s.naming = append(running, d)
 	}
 	if r := d.claim.reference; r != NoReference {
 		s.invalidate(d.claim, "is still pending")
@@ -131,6 +139,41 @@ func (s *Shell) Detach(ctx context.Context, c *Call) *Detached {
 		})
 	}()
 	return d
+}
+
+// newName returns the NAME of `m SIZE as NAME`, or "" for any other command.
+func newName(c *Call) string {
+	if c.Verb.Name != "m" || len(c.Args) < 3 {
+		return ""
+	}
+	return c.Args[2].Text
+}
+
+// pendingAdvice says how to get an address or a name from a pending `m`.
+const pendingAdvice = "run `raft step` or `raft release` until it prints its address"
+
+// isPendingName reports whether a command in the background is still to create this name.
+func (s *Shell) isPendingName(name string) bool {
+	return slices.ContainsFunc(s.naming, func(d *Detached) bool { return d.name == name && !d.hasEnded() })
+}
+
+func (d *Detached) hasEnded() bool {
+	select {
+	case <-d.Done:
+		return true
+	default:
+		return false
+	}
+}
+
+// Announce prints the outcome of the command. If the user has typed the command, the outcome reaches the user even from a nested
+// command whose output nobody sees, such as the `heal` with which a lesson restores the cluster.
+func (d *Detached) Announce(s *Shell, outcome string) {
+	con := s.Console
+	if con.outer != nil && !d.nested {
+		con = con.outer
+	}
+	con.Say("", outcome)
 }
 
 // End cancels the command if it still runs, and returns its result. If the command should set a reference, End sets that in s, or

@@ -11,7 +11,7 @@ import (
 func (s *Shell) RunNested(ctx context.Context, line string, otherRows int) (output string, ok bool) {
 	var screen bytes.Buffer
 	con := newConsole(&screen, &screen, nil, nil)
-	con.nested = true
+	con.outer = s.Console
 	con.outIsTerminal = true // both streams share the screen
 	con.Width = s.Console.Width
 	con.errWidth = s.Console.Width

@@ -35,7 +35,7 @@ func newProgress(con *Console, v *Verb, cancelable bool) *Progress {
 	if cancelable {
 		m.hint = " (Ctrl-C cancels)"
 	}
-	if con.errIsTerminal || (v.Long && !con.nested) {
+	if con.errIsTerminal || (v.Long && con.outer == nil) {
 		m.wait.Go(m.run)
 	}
 	return m

@@ -31,6 +31,8 @@ type references struct {
 	claim referenceClaim         // of the running command
 
 	mallocInDoubt uint64 // identifies an allocation whose outcome is unknown, as Heap.InDoubt does; `again` sets `_` when it retries that
+
+	naming []*Detached // the background commands that were to create a name; copies of the shell share it, so never change it in place
 }
 
 // unsetReason says why a reference cannot be used. The zero value means that it can.
@@ -141,7 +143,7 @@ func (s *Shell) checkReference(r Reference) error {
 	advice := "give an address or a name (`t` lists them)"
 	switch {
 	case reason.pending != nil:
-		advice = "run `raft step` or `raft release` until it prints its address"
+		advice = pendingAdvice
 	case s.AgainAllocates():
 		advice = "run `again` to retry the allocation, or give an address or a name"
 	}

@@ -81,7 +81,7 @@ func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Res
 		if !failed {
 			quiet = s.quietPeriod(cmd, t)
 		}
-		if quiet > time.Second && !s.Console.nested {
+		if quiet > time.Second && s.Console.outer == nil {
 			s.Console.Say(format.Gray, "tracing the effects until the cluster is quiet; Ctrl-C ends the trace")
 		}
 		result := t.Finish(ctx, quiet)

@@ -62,6 +62,9 @@ func TestShellLastAddressDuringAHold(t *testing.T) {
 			{"m 100\nm none\nraft release\nw _ 5 hello", "_ is not set, because `m` failed"},
 			{"m 100\nblok\nraft release\nw _ 5 hello", "_ may be out of date"},
 			{"m 100\nd keep\nraft release\nr _ 8", "\nprecious"},
+			{"m 16 as bar\nr bar\nraft release", "no allocation is named \"bar\" yet, because `m` is still pending; run `raft step`"},
+			{"m 16 as baz\nr other\nraft release", "no allocation is named \"other\"; run `name ls`"},
+			{"m 16 as gone\nraft release\nf gone\nr gone", "no allocation is named \"gone\"; run `name ls`"},
 			{"m 1000GiB\nraft release\nw _ 5 hello", "_ is not set, because `m`"},
 		} {
 			wantText(t, tt.script, l.runScript("d keep\nraft hold\n"+tt.script), tt.want)

@@ -238,6 +238,8 @@ type outcome struct {
 	Term      uint64 `json:"term"`
 	Committed bool   `json:"committed"`
 	Result    string `json:"result"` // what the command would have printed
+
+	command *repl.Detached
 }
 
 func (o outcome) text(width int) string {
@@ -325,6 +327,7 @@ func takeDecided(ctx context.Context, s *repl.Shell, v raftlog.View) (all []outc
 			Index:     w.entry.Index,
 			Term:      w.entry.Term,
 			Committed: err == nil || fate == stepping.Committed, // the entry can be committed although the reply was lost
+			command:   w.Detached,
 		}
 		index := message.IndexText(w.entry.Index)
 		switch {
@@ -365,7 +368,7 @@ func reportDecided(s *repl.Shell, c *repl.Call) {
 	for id := range companies {
 		v, _ := awaitView(s, c, id, limit, allDecided)
 		for _, o := range takeDecided(c.Ctx, s, v) {
-			s.Console.Say("", strings.TrimSpace(o.text(s.Console.Width())))
+			o.command.Announce(s, strings.TrimSpace(o.text(s.Console.Width())))
 		}
 	}
 }
