@@ -139,7 +139,17 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		_, err = io.WriteString(sp, "]")
 		return repl.Result{Fields: []repl.Field{{"allocations", sp}}}, err
 	}
-	return repl.Result{Printed: true, Note: plural.Count(n, "allocation") + totalScope(c)}, nil
+	return repl.Result{Printed: true, Note: dumpedNote(s, c, n)}, nil
+}
+
+// dumpedNote counts the allocations of `d net`. At a terminal, it also says why `t` may show more of them.
+func dumpedNote(s *repl.Shell, c *repl.Call, n int) string {
+	count := plural.Count(n, "allocation")
+	incomplete := listing.From(c.Ctx).Err() != nil
+	if incomplete && s.ForPeople() {
+		return count + " dumped; those in an unavailable company cannot be read, but `t` lists the last known ones"
+	}
+	return count + totalScope(c)
 }
 
 // dumpArrayElement appends an allocation to a JSON array. The first element also opens the array.
