@@ -107,7 +107,7 @@ func (s *student) expectStep(line string, number, position int) (restored bool) 
 	for _, task := range step.Tasks() {
 		s.do(task)
 	}
-	return strings.Contains(before, "the cluster has changed")
+	return strings.Contains(before, "left the lesson's path")
 }
 
 // do types a statement into one of the lesson's programs.
@@ -224,6 +224,19 @@ func TestLessonForgivesMistakes(t *testing.T) {
 	}
 }
 
+// A replay decides the student's pending commands, and must report them. The lesson's own write would give away the answer.
+func TestLessonReportsTheStudentsPendingCommands(t *testing.T) {
+	s := newStudent(t)
+	s.expectStep("lesson 7", figure8, 1)
+	s.continueTo(figure8, 2, 4)
+	s.step("m 16 as bar", false)
+
+	got := s.step("lesson next", false)
+	if !strings.Contains(got, "`m 16 as bar`: ") || strings.Contains(got, "`w _ 3 old`") {
+		t.Errorf("`lesson next` prints\n%s\nwant the outcome of the student's `m`, and not that of the lesson's `w`", got)
+	}
+}
+
 // LESSONS1: neither the address nor the size of a block makes it the lesson's.
 func TestLessonKeepsTheStudentsBlocks(t *testing.T) {
 	s := newStudent(t)
@@ -277,11 +290,11 @@ func TestLessonsByHand(t *testing.T) {
 }
 
 var (
-	logPosition = regexp.MustCompile(`\b(term|entry|entries) \d+(-\d+)?`)
+	logPosition = regexp.MustCompile(`\b(terms?|entry|entries) \d+(-\d+)?`)
 	stepFailure = regexp.MustCompile(`needs the pager|has not got it|withholds`)
 
-	logHeader = regexp.MustCompile(`(?m)^node +role +term .*$`)
-	logRow    = regexp.MustCompile(`(?m)^(n\d+) +[a-z-]+ +\d+ .*$`)
+	logHeader = regexp.MustCompile(`(?m)^node +(state +)?role +term .*$`)
+	logRow    = regexp.MustCompile(`(?m)^(n\d+) +(dead +|cut off +)?(was )?[a-z-]+ +\d+ .*$`)
 	logEntry  = regexp.MustCompile(`(?m)^ +\d+ +term \d+(, only on .*)?.*$`)
 	pageTable = regexp.MustCompile(`(?m)^(page +memory|home +state) .*\n`)
 )

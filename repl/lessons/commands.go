@@ -12,6 +12,7 @@ import (
 	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/message"
 	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
 )
 
 // Feature describes the commands of this package to the shell.
@@ -141,7 +142,13 @@ func (p *player) start(word string) (repl.Result, error) {
 
 	p.lesson = &p.course.Lessons[number-1]
 	p.goTo(1)
-	return p.stageAndPlay()
+	if err := p.stage(); err != nil {
+		return repl.Result{}, err
+	}
+
+	setup := format.Map(p.course.Setup, func(c lesson.Command) string { return c.Line })
+	p.note("note: the lesson has run `" + strings.Join(setup, "; ") + "`; `_` is the new block")
+	return p.play()
 }
 
 // next is `lesson next`.
@@ -161,7 +168,8 @@ func (p *player) next() (repl.Result, error) {
 	case p.lesson.HasTasks() || p.scene == p.currentScene():
 		return p.play()
 	}
-	p.note("note: the cluster has changed; restoring it raises its terms and log indexes")
+	p.note("note: your commands (or another event) left the lesson's path. " +
+		"The lesson is replayed up to this step, so its terms and log indexes will be higher.")
 	return p.stageAndPlay()
 }
 

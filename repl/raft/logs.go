@@ -48,7 +48,7 @@ func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var indexes []uint64
 	for columns := maxColumns; columns > 0; columns-- {
 		indexes = v.Indexes(columns)
-		r.Columns, r.Rows = grid(v, indexes)
+		r.Columns, r.Rows = grid(v, indexes, s.ForPeople())
 		if s.Output != "table" {
 			break
 		}
@@ -94,8 +94,9 @@ func addOtherSides(s *repl.Shell, c *repl.Call, v raftlog.View, election time.Du
 	return raftlog.Assemble(v.Company, all, v, s.Now().UnixMilli(), election.Milliseconds())
 }
 
-// grid returns the table of the replicas, with a column for each index.
-func grid(v raftlog.View, indexes []uint64) (columns []string, rows [][]string) {
+// grid returns the table of the replicas, with a column for each index. For people, a replica's state comes before its role, and a
+// dead leader "was leader", so that nobody takes it for a second leader.
+func grid(v raftlog.View, indexes []uint64, forPeople bool) (columns []string, rows [][]string) {
 	columns = []string{"node", "role", "term", "vote", "commit"}
 	orDash := func(n uint64, text func(uint64) string) string {
 		if n == 0 {
@@ -108,9 +109,13 @@ func grid(v raftlog.View, indexes []uint64) (columns []string, rows [][]string) 
 		if r.Vote != nil {
 			vote = name(*r.Vote)
 		}
+		role := r.Role
+		if forPeople && role == raftlog.Leader && r.State == "dead" {
+			role = "was leader"
+		}
 		term := orDash(r.Term, message.TermText)
 		commit := orDash(r.Commit, message.IndexText)
-		rows = append(rows, []string{name(r.Node), r.Role, term, vote, commit})
+		rows = append(rows, []string{name(r.Node), role, term, vote, commit})
 	}
 
 	add := func(header string, cell func(*raftlog.Replica) string) {
@@ -137,8 +142,16 @@ func grid(v raftlog.View, indexes []uint64) (columns []string, rows [][]string) 
 		}
 		add(message.IndexText(index), func(r *raftlog.Replica) string { return cell(r, index) })
 	}
+
 	if slices.ContainsFunc(v.Replicas, func(r raftlog.Replica) bool { return r.State != "" }) {
-		add("state", func(r *raftlog.Replica) string { return r.State })
+		at := len(columns)
+		if forPeople {
+			at = slices.Index(columns, "role")
+		}
+		columns = slices.Insert(columns, at, "state")
+		for i, r := range v.Replicas {
+			rows[i] = slices.Insert(rows[i], at, r.State)
+		}
 	}
 	return columns, rows
 }

@@ -15,9 +15,22 @@ func TestLegendExplainsOnlyWhatIsShown(t *testing.T) {
 		"1:12 means 12 in generation 1": {Term: 1<<message.TermBits + 12},
 	} {
 		v := raftlog.View{Replicas: []raftlog.Replica{r}}
-		_, rows := grid(v, []uint64{1})
+		_, rows := grid(v, []uint64{1}, false)
 		if got := strings.Join(legend(v, rows), ""); !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestADeadLeaderIsNotShownAsASecondLeader(t *testing.T) {
+	v := raftlog.View{Replicas: []raftlog.Replica{{Node: 4, Role: raftlog.Leader, Term: 7, State: "dead"}}}
+	for forPeople, want := range map[bool]string{
+		true:  "node,state,role,term,vote,commit: n4,dead,was leader,7,-,-",
+		false: "node,role,term,vote,commit,state: n4,leader,7,-,-,dead",
+	} {
+		columns, rows := grid(v, nil, forPeople)
+		if got := strings.Join(columns, ",") + ": " + strings.Join(rows[0], ","); got != want {
+			t.Errorf("with forPeople = %t, got %q, want %q", forPeople, got, want)
 		}
 	}
 }

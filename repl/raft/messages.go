@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -108,6 +109,7 @@ func pendingLines(v raftlog.View, fold bool) []string {
 }
 
 // stepsText shows each message of a command, and below it what its receiver did. Broadcasts with the same effect are combined.
+// width is that of the terminal, or 0 for a script, which gets the shorter wording.
 func stepsText(steps []stepping.Step, width int) string {
 	var b strings.Builder
 	for len(steps) > 0 {
@@ -118,7 +120,8 @@ func stepsText(steps []stepping.Step, width int) string {
 		n := 1                    // how many steps are shown together
 		if first.Message != nil { // otherwise the step is a timeout
 			r := run{*first.Message}
-			for n < len(steps) && steps[n].Text == first.Text && r.accepts(*steps[n].Message) {
+			sameEffect := func(x stepping.Step) bool { return x.Text == first.Text && x.Detailed == first.Detailed }
+			for n < len(steps) && sameEffect(steps[n]) && r.accepts(*steps[n].Message) {
 				r = append(r, *steps[n].Message)
 				sent = append(sent, steps[n].Sent...)
 				n++
@@ -130,10 +133,7 @@ func stepsText(steps []stepping.Step, width int) string {
 			indent = "  "
 		}
 
-		text := who + " " + first.Text
-		if len(sent) > 0 {
-			text += "; sends " + ranges(sent)
-		}
+		text := who + " " + effectText(first, sent, width > 0)
 		folded := tty.Fold(text+"\n", max(0, width-len(indent)))
 		for line := range strings.Lines(folded) {
 			b.WriteString(indent + strings.TrimLeft(line, " "))
@@ -141,4 +141,20 @@ func stepsText(steps []stepping.Step, width int) string {
 		steps = steps[n:]
 	}
 	return b.String()
+}
+
+// effectText says what a node did in a step, and which messages it sent.
+func effectText(step stepping.Step, sent []uint64, forPeople bool) string {
+	text := step.Text
+	if forPeople {
+		text = cmp.Or(step.Detailed, step.Text)
+	}
+
+	switch {
+	case len(sent) == 0:
+		return text
+	case len(sent) == 1 && forPeople: // a lone number looks like a count. A list does not, and the word would wrap its line
+		return text + "; sends message " + ranges(sent)
+	}
+	return text + "; sends " + ranges(sent)
 }

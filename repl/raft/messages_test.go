@@ -18,8 +18,23 @@ func TestBroadcastsShareALine(t *testing.T) {
 	steps := []stepping.Step{{Message: &all[0], Node: 1, Text: "agrees", Sent: []uint64{6}}, {Message: &all[1], Node: 2, Text: "agrees", Sent: []uint64{8}},
 		{Message: &all[2], Node: 3, Text: "refuses"}, {Node: 4, Text: "times out"}}
 	want = "1,2  n0 -> n1,n2  a\n  each of n1,n2 agrees; sends 6,8\n3  n0 -> n3  a\n  n3 refuses\nn4 times out\n"
-	if got := stepsText(steps, 80); got != want {
+	if got := stepsText(steps, 0); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestOnlyATerminalGetsTheLongerWording(t *testing.T) {
+	steps := []stepping.Step{
+		{Node: 1, Text: "discards", Detailed: "discards term 3", Sent: []uint64{24}},
+		{Node: 4, Text: "times out", Sent: []uint64{25, 26}},
+	}
+	for width, want := range map[int]string{
+		80: "n1 discards term 3; sends message 24\nn4 times out; sends 25,26\n",
+		0:  "n1 discards; sends 24\nn4 times out; sends 25,26\n",
+	} {
+		if got := stepsText(steps, width); got != want {
+			t.Errorf("at width %d, got\n%s\nwant\n%s", width, got, want)
+		}
 	}
 }
 

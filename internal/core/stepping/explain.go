@@ -22,6 +22,7 @@ import (
 type change struct {
 	before, after Replica
 	sent          []raftlog.Message // the messages that it queued during the step
+	withTerms     bool              // the text gives the terms of the entries that were overwritten, and of their replacements
 }
 
 func newChange(before, after Replica) change {
@@ -66,6 +67,17 @@ func ExplainTimeout(before, after Replica) Step {
 // Explain says what a replica did with a message, and why (STEPPING3).
 func Explain(m raftlog.Message, before, after Replica) Step {
 	c := newChange(before, after)
+	s := c.explain(m)
+
+	c.withTerms = true
+	if detailed := c.explain(m).Text; detailed != s.Text {
+		s.Detailed = detailed
+	}
+	return s
+}
+
+func (c change) explain(m raftlog.Message) Step {
+	before, after := c.before, c.after
 	text := c.handled(m)
 	// If the message made the replica a follower in a newer term, say that first. For a candidate or a leader, text already
 	// names the new term.
@@ -189,8 +201,8 @@ func (c change) appended(m raftlog.Message) string {
 	}
 	for _, old := range c.before.Entries {
 		if now, ok := c.after.Entry(old.Index); ok && now.Term != old.Term {
-			discarded := trace.Entries(old.Index, c.before.Last)
-			synced := trace.Entries(old.Index, c.after.Last)
+			discarded := c.entriesFrom(old.Index, c.before)
+			synced := c.entriesFrom(old.Index, c.after)
 			return fmt.Sprintf("discards its %s, and syncs %s", discarded, synced) + c.learned()
 		}
 	}
@@ -199,6 +211,21 @@ func (c change) appended(m raftlog.Message) string {
 		return "syncs " + trace.Entries(c.before.Last+1, c.after.Last) + c.learned()
 	}
 	return "stores nothing new" + c.learned()
+}
+
+// entriesFrom names the entries of a log from an index to its end.
+func (c change) entriesFrom(first uint64, r Replica) string {
+	text := trace.Entries(first, r.Last)
+	if !c.withTerms {
+		return text
+	}
+
+	oldest, _ := r.Entry(first)
+	newest, _ := r.Entry(r.Last)
+	if oldest.Term == newest.Term {
+		return fmt.Sprintf("%s (%s)", text, term(oldest.Term))
+	}
+	return fmt.Sprintf("%s (terms %s-%s)", text, message.TermText(oldest.Term), message.TermText(newest.Term))
 }
 
 // learned describes a follower's new commit index.

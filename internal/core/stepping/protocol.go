@@ -36,6 +36,8 @@ type Step struct {
 	Lost    bool             `json:"lost,omitempty"`    // the message did not reach the node
 	Text    string           `json:"text"`              // what the node did, as the predicate of a sentence about it
 	Sent    []uint64         `json:"sent"`              // the messages that it queued
+
+	Detailed string `json:"-"` // Text with the terms of overwritten entries, for people; "" if the step overwrote none
 }
 
 // Request is the data of a STEP, which directs one held replica. The reply to every request except Term is a Replica.

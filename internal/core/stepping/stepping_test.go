@@ -60,3 +60,14 @@ func TestExplain(t *testing.T) {
 		}
 	}
 }
+
+func TestExplainGivesTheTermsOfOverwrittenEntries(t *testing.T) {
+	m := raftlog.Message{Kind: "append", Term: 9, Index: 4, Count: 3}
+	before := Replica{Replica: logOf(1, 1, 2)}
+	after := Replica{Replica: logOf(1, 1, 7, 7, 9)}
+
+	const want = "discards its entry 2 (term 2), and syncs entries 2-4 (terms 7-9)"
+	if got := Explain(m, before, after).Detailed; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
