@@ -256,6 +256,21 @@ func (p *planner) hasMajority(c *message.Company) bool {
 	return live > voters/2
 }
 
+// canBeginMove reports whether c may start a membership change: it has none in progress, and a majority of its voters is running.
+//
+// That asks more than hasMajority, for which a stopped node counts until it is dead. If two of three owners stop within seconds, one
+// is dead before the other. Its replacement could not join, but would take a share of its node's memory, and would still displace
+// the old replica after both owners had returned.
+func (p *planner) canBeginMove(c *message.Company) bool {
+	running := 0
+	for _, o := range c.Owners {
+		if !p.dead(o.Node) && !p.stopped(o.Node) {
+			running++
+		}
+	}
+	return !c.Changing() && running > len(c.Owners)/2
+}
+
 // moveInProgress reports whether c has a membership change that can make progress: c has a majority, and no joining replica is on
 // a dead node.
 func (p *planner) moveInProgress(c *message.Company) bool {
@@ -433,7 +448,7 @@ func (p *planner) replace() (Change, bool) {
 	leaving := func(n message.NodeID) bool { return p.d.Nodes[n].Leaving }
 	for _, lost := range []func(message.NodeID) bool{p.dead, leaving} {
 		for _, c := range all {
-			if c.Changing() {
+			if !p.canBeginMove(c) {
 				continue
 			}
 			for _, o := range c.Owners {
@@ -450,7 +465,7 @@ func (p *planner) replace() (Change, bool) {
 
 	// Add missing owners.
 	for _, c := range all {
-		if c.Changing() || len(c.Owners) >= p.wanted(c) {
+		if !p.canBeginMove(c) || len(c.Owners) >= p.wanted(c) {
 			continue
 		}
 		to, exists := p.choose(c, 0)
@@ -625,7 +640,7 @@ func (p *planner) balance() (Change, bool) {
 	var all []relocation
 	for i := range p.d.Companies {
 		c := &p.d.Companies[i]
-		if c.ID == 0 || c.Changing() || !p.hasMajority(c) {
+		if c.ID == 0 || !p.canBeginMove(c) {
 			continue
 		}
 		for _, o := range c.Owners {

@@ -575,3 +575,30 @@ func TestGrowthPassesAStoppedNode(t *testing.T) {
 		t.Errorf("%d joins wait for the stopped node", waiting)
 	}
 }
+
+// Nodes 1 and 2 stop within seconds of each other, so node 1 is dead first. The companies that need both must not begin a move.
+func TestNoMoveBeginsWithoutARunningMajority(t *testing.T) {
+	b := newFakeDirectory(5, 3, nil)
+	stopped := func(n message.NodeID) bool { return n == 1 || n == 2 }
+	run := func(beliefs Liveness) {
+		for next := NextWith(b.d, beliefs); next.Op != message.NONE; next = NextWith(b.d, beliefs) {
+			if id := next.Move.Company; next.Op == message.MOVE && (id == 1 || id == 2) {
+				t.Fatalf("the planner begins %+v, want no move of a company that nodes 1 and 2 both own", next.Move)
+			}
+			b.apply(t, next)
+			b.finishAll()
+		}
+	}
+
+	for _, id := range []message.NodeID{1, 2} {
+		b.dead[id] = true
+		run(Liveness{Dead: b.isDead, Down: stopped, Away: stopped})
+		got := slices.DeleteFunc(owned(b.d, id), func(c message.CompanyID) bool { return c == 0 })
+		if want := []message.CompanyID{1, 2}; !slices.Equal(got, want) {
+			t.Errorf("dead node %s owns the companies %v, want %v: the others can be repaired", id, got, want)
+		}
+	}
+
+	clear(b.dead)
+	run(Liveness{})
+}

@@ -65,7 +65,7 @@ func (p *planner) trim() (Change, bool) {
 	for _, c := range p.byRisk() { // the companies that have a majority
 		// The last argument of wantedAmong is the number of available nodes. MaxReplicas sets no limit, so a company does not
 		// lose owners merely because few nodes are usable now.
-		if c.Changing() || len(c.Owners) <= wantedAmong(p.d, c.ID, message.MaxReplicas) {
+		if !p.canBeginMove(c) || len(c.Owners) <= wantedAmong(p.d, c.ID, message.MaxReplicas) {
 			continue
 		}
 		// The directory may be meant to shrink because fewer owners can be spread better over the zones (directorySize). That
