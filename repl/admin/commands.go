@@ -80,10 +80,10 @@ func nodes(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	if slices.ContainsFunc(nodes, func(n client.Node) bool { return n.State != "alive" }) {
 		if companies, err := s.Heap.Companies(c.Ctx); err == nil { // the note is optional
-			for _, x := range companies {
-				r.Note += underReplicatedNote(x)
+			r.Note = strings.Join(shortageNotes(companies...), "; ")
+			if s.ForPeople() {
+				r.Note = strings.Join(briefShortageNotes(companies), "\n")
 			}
-			r.Note = strings.TrimSuffix(r.Note, "; ")
 		}
 	}
 	return r, nil
@@ -175,24 +175,24 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			row[allocationsColumn] = ""
 		}
 		r.Rows = append(r.Rows, row)
-
-		for _, m := range x.Moves {
-			r.Note += moveNote(x.ID, m)
-		}
-		r.Note += underReplicatedNote(*x)
 	}
 
+	d := s.QuickDirectory(c)
+	notes, separator := companyNotes(companies), "; "
+	if s.ForPeople() {
+		notes, separator = briefCompanyNotes(companies, d), "\n"
+	}
 	if report, err := s.Heap.Status(c.Ctx); err == nil && len(report.Partition) > 0 { // the note is optional
-		r.Note += strings.Join(report.Partition, "; ") + "; run `status` to see which companies are available; "
+		notes = append(notes, strings.Join(report.Partition, "; ")+"; run `status` to see which companies are available")
 	}
 	var masterField []repl.Field
-	if d := s.QuickDirectory(c); d != nil {
+	if d != nil {
 		if id, ok := d.ActiveMaster(); ok {
-			r.Note += fmt.Sprintf("node %s is the master: it leads every company that it owns", id)
+			notes = append(notes, fmt.Sprintf("node %s is the master: it leads every company that it owns", id))
 			masterField = []repl.Field{{"master", id}}
 		}
 	}
-	r.Note = strings.TrimSuffix(r.Note, "; ")
+	r.Note = strings.Join(notes, separator)
 
 	// Scripts iterate over the companies of the heap, so the directory has a separate field.
 	i := slices.IndexFunc(companies, func(x client.Company) bool { return x.ID == 0 })
@@ -204,35 +204,4 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	heapCompanies := format.NonNil(slices.Delete(companies, i, i+1))
 	r.Fields = append([]repl.Field{{"companies", heapCompanies}, {"directory", directory}}, masterField...)
 	return r, nil
-}
-
-// underReplicatedNote says that a company has fewer live owners than it should, or too few to serve. The note ends with "; ", so
-// that the caller can append the next one. It is empty if the company lacks no owner.
-func underReplicatedNote(x client.Company) string {
-	if x.Missing == 0 {
-		return ""
-	}
-	if 2*x.Alive <= len(x.Owners) {
-		return fmt.Sprintf("%s is unavailable (%d of %d owners alive); ", x.ID.Name(), x.Alive, len(x.Owners))
-	}
-	if x.Alive == len(x.Owners) {
-		return fmt.Sprintf("%s is under-replicated (it has %d of the %d owners that it should have); ",
-			x.ID.Name(), x.Alive, x.Alive+x.Missing)
-	}
-	return fmt.Sprintf("%s is under-replicated (%d of %d owners alive); ", x.ID.Name(), x.Alive, len(x.Owners))
-}
-
-// moveNote describes a membership change of a company. Like underReplicatedNote, it ends with "; ".
-func moveNote(id message.CompanyID, m client.Moving) string {
-	if m.Leaving {
-		return fmt.Sprintf("node %s is leaving company %s; ", m.Node, id)
-	}
-	if m.Applied == 0 {
-		return fmt.Sprintf("node %s is joining company %s and has not applied any log entries yet; ", m.Node, id)
-	}
-	// Show the difference of the two log indexes. The indexes themselves are not counts: after `recover` or a restore, they
-	// include the company's generation.
-	lastIndex := m.Of
-	behind := lastIndex - min(m.Applied, lastIndex)
-	return fmt.Sprintf("node %s is joining company %s and is behind by %d log entries; ", m.Node, id, behind)
 }

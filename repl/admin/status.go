@@ -67,9 +67,9 @@ func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 func statusText(r health.Report) string {
 	var b strings.Builder
 	writeVerdict(&b, r, r.Verdict)
-	writeSettings(&b, r)
+	writeSettings(&b, r, r.Cluster.ToleranceText())
 	writeUnhealthy(&b, r)
-	writeHealthyCount(&b, r)
+	fmt.Fprintln(&b, healthyCount(r.Nodes, r.Companies), "(the directory is company 0)")
 	writeWarnings(&b, r.Warnings)
 	writeFaults(&b, r.Faults)
 	return b.String()
@@ -101,12 +101,12 @@ func writeIdentity(b *strings.Builder, c health.Cluster) {
 }
 
 // writeSettings writes the cluster's identity and settings, and the state of its snapshots and backups.
-func writeSettings(b *strings.Builder, r health.Report) {
+func writeSettings(b *strings.Builder, r health.Report, tolerance string) {
 	c := r.Cluster
 	writeIdentity(b, c)
 	fmt.Fprintf(b, "replication: %s per company%s, acks %s\n",
 		plural.Count(c.Replicas, "owner"), replicasText(r), format.Escape(c.Acks, false))
-	fmt.Fprintf(b, "%s\n", format.Escape(c.ToleranceText(), false))
+	fmt.Fprintf(b, "%s\n", format.Escape(tolerance, false))
 	fmt.Fprintf(b, "memory per node: %s of heap, up to %s of cache%s%s\n",
 		memoryText(c), message.SizeText(c.Cache), writeBackText(c.WriteBack), preallocationText(c.Runs))
 	fmt.Fprintf(b, "dead nodes are %s\n", replacedText(c.ReplaceAfterMS))
@@ -143,6 +143,8 @@ func writeUnhealthy(b *strings.Builder, r health.Report) {
 // problem is the state of something that is not healthy, and the details.
 type problem struct{ state, why string }
 
+const registersMoving = "moving"
+
 // registerProblems returns nothing if the registers are healthy or unused.
 func registerProblems(r health.Registers) (all []problem) {
 	// NoneSeen means that no reachable node stores a register, so the cluster probably does not use any.
@@ -154,26 +156,26 @@ func registerProblems(r health.Registers) (all []problem) {
 		all = append(all, problem{string(r.State), why})
 	}
 	if r.Moving && !r.Unused() {
-		all = append(all, problem{"moving", fmt.Sprintf("to other nodes (epoch %d)", r.Epoch)})
+		all = append(all, problem{registersMoving, fmt.Sprintf("to other nodes (epoch %d)", r.Epoch)})
 	}
 	return all
 }
 
-// writeHealthyCount counts the nodes and companies that have no problem.
-func writeHealthyCount(b *strings.Builder, r health.Report) {
+// healthyCount counts the nodes and companies that have no problem.
+func healthyCount(allNodes []health.Node, allCompanies []health.Company) string {
 	var nodes, companies int
-	for _, n := range r.Nodes {
+	for _, n := range allNodes {
 		if nodeProblems(n) == "" {
 			nodes++
 		}
 	}
-	for _, x := range r.Companies {
+	for _, x := range allCompanies {
 		if x.State == health.Healthy {
 			companies++
 		}
 	}
-	fmt.Fprintf(b, "%d of %s and %d of %d companies are healthy (the directory is company 0)\n",
-		nodes, plural.Count(len(r.Nodes), "node"), companies, len(r.Companies))
+	return fmt.Sprintf("%d of %s and %d of %s are healthy",
+		nodes, plural.Count(len(allNodes), "node"), companies, plural.Count(len(allCompanies), "company"))
 }
 
 // nodeProblems describes the problems of a node, or returns "" if it is healthy.

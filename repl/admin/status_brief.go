@@ -15,7 +15,7 @@ import (
 // screenStatusText formats a report for a terminal. If it would need more than the given rows, it leaves out the settings, but
 // never a problem. rows is 0 if there is no limit.
 func screenStatusText(r health.Report, width, rows int) string {
-	text := tty.Fold(briefStatusText(r, writeSettings), width)
+	text := tty.Fold(briefStatusText(r, writeAllSettings), width)
 	fits := rows == 0 || strings.Count(text, "\n") <= rows
 	if fits || r.State == health.Healthy {
 		return text
@@ -23,10 +23,26 @@ func screenStatusText(r health.Report, width, rows int) string {
 	return tty.Fold(briefStatusText(r, writeEssentials), width)
 }
 
+func writeAllSettings(b *strings.Builder, r health.Report) { writeSettings(b, r, toleranceText(r)) }
+
+// toleranceText says how many more failures the cluster tolerates. A held company counts as unavailable, which would make that
+// none, so it describes that company's majority instead.
+func toleranceText(r health.Report) string {
+	unavailable := slices.DeleteFunc(slices.Clone(r.Companies), func(c health.Company) bool { return c.State != health.Unavailable })
+	if len(unavailable) != 1 || unavailable[0].Why != health.Held {
+		return r.Cluster.ToleranceText()
+	}
+
+	held := unavailable[0]
+	available := len(held.Owners) - len(held.Missing) - len(held.Broken)
+	return fmt.Sprintf("%s has %d of %s available, and a majority is %d",
+		held.ID.Name(), available, plural.Count(len(held.Owners), "owner"), len(held.Owners)/2+1)
+}
+
 // writeEssentials writes the lines of writeSettings that a fault can change.
 func writeEssentials(b *strings.Builder, r health.Report) {
 	writeIdentity(b, r.Cluster)
-	fmt.Fprintf(b, "%s\n", format.Escape(r.Cluster.ToleranceText(), false))
+	fmt.Fprintf(b, "%s\n", format.Escape(toleranceText(r), false))
 	b.WriteString(r.Backup.Text())
 }
 
@@ -43,12 +59,30 @@ func briefStatusText(r health.Report, writeCluster func(*strings.Builder, health
 	writeNodeGroups(&b, r)
 	writeFaultGroups(&b, r)
 	writeCompanyGroups(&b, r)
-	for _, p := range registerProblems(r.Registers) {
-		fmt.Fprintf(&b, "registers: %s, %s\n", p.state, p.why)
-	}
-	writeHealthyCount(&b, r)
+	writeRegisters(&b, r.Registers)
+
+	// The directory is not counted, as in the message at the start. If it has a problem, a line above has said so.
+	heap := slices.DeleteFunc(slices.Clone(r.Companies), func(c health.Company) bool { return c.ID == 0 })
+	fmt.Fprintln(&b, healthyCount(r.Nodes, heap))
 	writeWarnings(&b, r.OtherWarnings())
 	return b.String()
+}
+
+// writeRegisters describes the problems of registers that are known to exist. If no reachable node stores one, there are
+// almost certainly none, and the verdict's advice brings back any others too.
+func writeRegisters(b *strings.Builder, r health.Registers) {
+	if r.NoneSeen {
+		return
+	}
+	for _, p := range registerProblems(r) {
+		if p.state != registersMoving {
+			fmt.Fprintf(b, "registers: %s, %s\n", p.state, p.why)
+		} else if r.Unavailable > 0 {
+			b.WriteString("registers: their move to other nodes may have to wait for the missing nodes\n")
+		} else {
+			b.WriteString("registers: moving to other nodes\n")
+		}
+	}
 }
 
 // writeFaultGroups lists the injected faults that no other line states. Those that one command ends share a line.
@@ -120,7 +154,7 @@ func conditionOf(n health.Node, r health.Report) nodeCondition {
 		problems = append(problems, "responding, but reported as "+n.Detector+" by other nodes (just started, or slow or cut links)")
 	}
 	if n.CatchingUp {
-		problems = append(problems, "catching up, or waiting for a leader")
+		problems = append(problems, "catching up")
 	}
 	return nodeCondition{text: strings.Join(problems, "; ")}
 }
@@ -131,7 +165,7 @@ func writeCompanyGroups(b *strings.Builder, r health.Report) {
 			continue
 		}
 		ids := format.Map(companies, func(c health.Company) message.CompanyID { return c.ID })
-		fmt.Fprintf(b, "%s %s: %s, %s\n", plural.Noun(len(ids), "company"), format.List(ids), p.state, format.Escape(p.why, false))
+		fmt.Fprintf(b, "%s: %s, %s\n", health.CompanyNames(ids), p.state, format.Escape(p.why, false))
 	}
 }
 

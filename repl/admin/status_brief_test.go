@@ -65,3 +65,37 @@ func TestStatusFitsASmallScreen(t *testing.T) {
 		t.Errorf("on a tall screen, `status` lacks the settings:\n%s", tall)
 	}
 }
+
+func TestStatusSpeaksOfWhatTheUserKnows(t *testing.T) {
+	r := sevenFaults()
+	r.Registers.Moving = true
+	got := screenStatusText(r, 200, 0)
+	for _, want := range []string{"the directory: degraded", "16 of 20 nodes and 0 of 3 companies are healthy\n"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("`status` lacks %q:\n%s", want, got)
+		}
+	}
+	if strings.Contains(got, "register") {
+		t.Errorf("`status` mentions registers, although no node is known to store one:\n%s", got)
+	}
+
+	r.Registers.NoneSeen = false
+	r.Registers.State = health.Unavailable
+	if got := screenStatusText(r, 200, 0); !strings.Contains(got, "registers: unavailable") {
+		t.Errorf("`status` does not say that the registers in use are unavailable:\n%s", got)
+	}
+}
+
+func TestToleranceUnderAHold(t *testing.T) {
+	held := health.Company{
+		ID:      1,
+		State:   health.Unavailable,
+		Why:     health.Held,
+		Owners:  []message.NodeID{0, 1, 2, 3, 4},
+		Missing: []message.NodeID{0},
+	}
+	got := toleranceText(health.Report{Companies: []health.Company{held}})
+	if want := "company 1 has 4 of 5 owners available, and a majority is 3"; got != want {
+		t.Errorf("toleranceText = %q, want %q", got, want)
+	}
+}

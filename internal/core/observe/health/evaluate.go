@@ -183,8 +183,8 @@ func (ev *evaluator) confirmCatchingUp() {
 	for i := range ev.report.Nodes {
 		n := &ev.report.Nodes[i]
 		leaderless := func(c Company) bool {
-			ownsLeaderless := c.Leader == nil && slices.Contains(c.Owners, n.ID)
-			return ownsLeaderless || slices.Contains(c.CutOff, n.ID)
+			hasReplica := slices.Contains(c.Owners, n.ID) || slices.Contains(c.CatchingUp, n.ID) // the latter if it is joining
+			return (c.Leader == nil && hasReplica) || slices.Contains(c.CutOff, n.ID)
 		}
 		behind := func(c Company) bool { return slices.Contains(c.CatchingUp, n.ID) && !leaderless(c) }
 		if n.CatchingUp && slices.ContainsFunc(ev.report.Companies, leaderless) {

@@ -419,3 +419,38 @@ func TestDetectorsThatLagBehindAStart(t *testing.T) {
 		}
 	}
 }
+
+func TestPeopleReadTheNameOfTheDirectory(t *testing.T) {
+	r := Evaluate(without(healthyView(3), "dead", 0, 2))
+	if want := "unavailable: companies 0,1,2,3 have no majority"; !strings.HasPrefix(r.Verdict, want) {
+		t.Errorf("the verdict is %q, want it to begin with %q", r.Verdict, want)
+	}
+	if want := "unavailable: the directory and companies 1,2,3 have no majority"; !strings.HasPrefix(r.Headline(), want) {
+		t.Errorf("the headline is %q, want it to begin with %q", r.Headline(), want)
+	}
+
+	for want, ids := range map[string][]message.CompanyID{
+		"the directory":                {0},
+		"the directory and company 10": {0, 10},
+		"companies 10,20":              {10, 20},
+	} {
+		if got := CompanyNames(ids); got != want {
+			t.Errorf("CompanyNames(%v) = %q, want %q", ids, got, want)
+		}
+	}
+}
+
+// A move has begun, and then its company has lost the majority. The new owner's node has nobody to catch up with.
+func TestJoiningALeaderlessCompanyIsNotCatchingUp(t *testing.T) {
+	const joiner = 4
+	v := without(healthyView(5), "dead", 1, 2)
+	c := v.Directory.Company(1)
+	c.Owners = append(c.Owners, message.Owner{Node: joiner, Replica: c.Next, Joining: true, Instead: c.Owners[1].Replica})
+	status := v.Statuses[joiner]
+	status.CaughtUp = false
+	v.Statuses[joiner] = status
+
+	if Evaluate(v).Nodes[joiner].CatchingUp {
+		t.Errorf("node %d is reported as catching up, want it healthy", joiner)
+	}
+}

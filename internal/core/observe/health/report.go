@@ -96,7 +96,7 @@ type Report struct {
 }
 
 // Headline is the verdict for a view that lists the unreachable nodes and the injected faults itself. It omits those.
-func (r Report) Headline() string { return cmp.Or(r.headline, r.Verdict) }
+func (r Report) Headline() string { return NameDirectory(cmp.Or(r.headline, r.Verdict)) }
 
 // OtherWarnings returns the warnings for such a view: those that repeat neither an injected fault nor the state of a node.
 func (r Report) OtherWarnings() []string {
