@@ -14,10 +14,10 @@ import (
 )
 
 // defaultPager is used if PAGER is not set. The options in LESS make it exit if the text fits on one screen, show colors, and leave
-// the text on the screen.
+// the text on the screen. -Ps replaces its prompt, a bare colon, with one of the form ?eAT THE END:ELSEWHERE.
 const (
 	defaultPager       = "less"
-	defaultLessOptions = "LESS=FRX"
+	defaultLessOptions = "LESS=FRXPs?eEnd of the output:Press Space for more.; press q to return to the shell"
 )
 
 // maxReplay is how much output is kept for the case that the pager fails to start. It is more than the pipes of a broken

@@ -111,3 +111,15 @@ func distinctBytes(t *testing.T, dir string, size int) string {
 	}
 	return "bytes"
 }
+
+// The prompt of less is a bare colon, unless the shell gives it another.
+func TestPagerIsToldToNameItsKeys(t *testing.T) {
+	t.Parallel()
+	if _, chosen := os.LookupEnv("LESS"); chosen {
+		t.Skip("the shell leaves the user's LESS alone")
+	}
+	lines := startSmallShell(t, `cat >/dev/null; echo "$LESS"`).linesOf("h all")
+	if got := strings.Join(lines, ""); !strings.Contains(got, "Space") || !strings.Contains(got, "press q") {
+		t.Errorf("the pager has LESS=%s, want a prompt that names Space and q", got)
+	}
+}

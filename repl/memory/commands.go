@@ -11,6 +11,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/plural"
+	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -502,12 +503,17 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		})
 	})
 
-	if err == nil && s.Output == "table" {
-		r.Note = plural.Count(count, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(leasesErr)
-		if view != nil {
-			r.Note += view.notes()
-		}
+	if err != nil || s.Output != "table" {
+		return r, err
 	}
+
+	total := plural.Count(count, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(leasesErr)
+	if view == nil {
+		r.Note = total
+		return r, nil
+	}
+	// A Note would appear only after the pager has exited, too late to explain the rows.
+	_, err = fmt.Fprintln(s.Console, tty.Fold(repl.Escape(total+view.notes()), s.Console.Width()))
 	return r, err
 }
 
