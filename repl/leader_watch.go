@@ -24,9 +24,12 @@ type leaderWatch struct {
 	ownerDown    func() // called when an owner stops answering
 	ownerMissing bool   // at the last poll, an owner did not answer
 
+	pollNow chan struct{} // asks for a poll before the next tick
+
 	mu         sync.Mutex         // guards what follows
 	paused     int                // calls of pause that have not been undone
 	cancelPoll context.CancelFunc // cancels the poll in progress
+	leaderless bool               // the last report said that a company has no leader
 }
 
 // leaderReport receives the result of a poll: whether any company lacks a leader, and the company that is held, if any.
@@ -35,7 +38,7 @@ type leaderReport func(leaderless bool, held *message.CompanyID)
 // newLeaderWatch starts the polling goroutine, which calls report, and calls ownerDown when an owner stops answering. stop ends it.
 func newLeaderWatch(ctx context.Context, heap Heap, report leaderReport, ownerDown func()) *leaderWatch {
 	ctx, cancel := context.WithCancel(ctx)
-	w := &leaderWatch{cancel: cancel, ownerDown: ownerDown}
+	w := &leaderWatch{cancel: cancel, ownerDown: ownerDown, pollNow: make(chan struct{}, 1)}
 	w.wait.Go(func() {
 		tick := time.NewTicker(leaderPollInterval)
 		defer tick.Stop()
@@ -45,6 +48,7 @@ func newLeaderWatch(ctx context.Context, heap Heap, report leaderReport, ownerDo
 			case <-ctx.Done():
 				return
 			case <-tick.C:
+			case <-w.pollNow:
 			}
 		}
 	})
@@ -87,8 +91,8 @@ func (w *leaderWatch) poll(ctx context.Context, heap Heap, report leaderReport) 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if ctx.Err() == nil && len(companies) > 0 {
-		leaderless := slices.ContainsFunc(companies, func(c client.Company) bool { return c.Leader == nil && !c.Held })
-		report(leaderless, held)
+		w.leaderless = slices.ContainsFunc(companies, func(c client.Company) bool { return c.Leader == nil && !c.Held })
+		report(w.leaderless, held)
 	}
 }
 
@@ -104,6 +108,12 @@ func (w *leaderWatch) pause() func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.paused--
+		if w.paused == 0 && w.leaderless { // the command may have been the repair, which the prompt must not contradict
+			select {
+			case w.pollNow <- struct{}{}:
+			default: // a poll is already due
+			}
+		}
 	}
 }
 
