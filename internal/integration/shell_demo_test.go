@@ -210,7 +210,7 @@ func TestDemoWaitsOutALostQuorum(t *testing.T) {
 		s.must("demo", "kill 0", "sleep 5", "kill 1 --yes", "sleep 30", "revive 0", "sleep 10", "kill 2 --yes", "sleep 5")
 
 		s.refused("demo stop", "unavailable", "in companies 1 and 2 could not be checked")
-		s.refused("demo", "invalid_argument", "run `demo stop` first")
+		s.refused("demo", "invalid_argument", "run `demo stop` again")
 
 		s.must("revive 1 2", "sleep 5")
 		if r := s.stopClean(); r.LongestMS < 25_000 || r.Checked < 15 || r.Disturbed != 0 {

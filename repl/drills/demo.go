@@ -71,7 +71,7 @@ func runDemo(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	if d.Stopping() {
 		return repl.Result{}, message.Errorf(message.InvalidArgument,
-			"cannot start a demo: the last one was stopped, but its report is outstanding; run `demo stop` first")
+			"cannot start a demo: the last `demo stop` did not finish; run `demo stop` again, and then `demo`")
 	}
 
 	report := d.Report()
