@@ -145,7 +145,7 @@ func legendOf(sections []section) []legendEntry {
 	colour(kinds[message.SegmentReserved], fillReserved, inkGrey, 1, "reserved")
 	colour(true, white, inkBlue, 3, "last change")
 	if tiny {
-		all = append(all, legendEntry{sign: signTiny, meaning: "tiny"})
+		all = append(all, legendEntry{sign: signTiny, meaning: "too narrow to see"})
 	}
 	colour(fills[fillHealthy], fillHealthy, fillHealthy, 1, "healthy company")
 	colour(fills[fillWarn], fillWarn, fillWarn, 1, "degraded")
@@ -294,11 +294,27 @@ func (s *section) facts() []string {
 	if s.TableBytes > 0 {
 		facts = append(facts, short(s.TableBytes)+" in tables")
 	}
-	switch last := s.Last; {
-	case last.Address != 0:
-		facts = append(facts, "last: "+last.Operation+" "+last.Address.String())
-	case last.Operation != "":
-		facts = append(facts, "last: a key changed")
+	if s.Last.Operation != "" && !s.Superseded { // as for the blue border
+		facts = append(facts, "last: "+s.lastChangeText())
 	}
 	return append(facts, "largest free range "+short(s.LargestFree))
+}
+
+// lastChangeText describes the company's last change. It refers to the place as the boxes do: by its address only if they show
+// addresses, and otherwise by its name, if it has one.
+func (s *section) lastChangeText() string {
+	last := s.Last
+	switch {
+	case last.Address == 0:
+		return "a key changed"
+	case s.detail == fullDetail:
+		return last.Operation + " " + last.Address.String()
+	}
+
+	for i := range s.ranges {
+		if r := &s.ranges[i]; r.Contains(last.Address) && r.Name != "" {
+			return last.Operation + " " + fit(r.Name, maxLabelLetters)
+		}
+	}
+	return last.Operation
 }

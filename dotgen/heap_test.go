@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/message"
 )
 
@@ -95,6 +96,34 @@ func TestSmallHeapShowsBytesInEveryCompany(t *testing.T) {
 		}
 		if n := strings.Count(DrawHeap(Heap{State: cluster(nodes, nil), Maps: mapsOf(all)}), "c{d}"); n != len(all) {
 			t.Errorf("%d nodes: the bytes of %d blocks are shown, want %d", nodes, n, len(all))
+		}
+	}
+}
+
+// A heading refers to the last change only in terms that the boxes show, and only if that change has the blue border.
+func TestHeadingNamesTheLastChange(t *testing.T) {
+	const first message.Addr = message.HeapBase + 4096
+	for _, row := range []struct {
+		blocks     int
+		name       string
+		superseded bool
+		want       string
+	}{
+		{blocks: 3, name: "apple", want: "last: write " + first.String()},
+		{blocks: 200, name: "apple", want: "last: write apple"},
+		{blocks: 200, want: "last: write;"},
+		{blocks: 3, superseded: true},
+	} {
+		in := afterFrees(1, row.blocks, nil)
+		m := in.Maps[1]
+		m.Last = heapmap.Change{Operation: "write", Address: first}
+		m.Ranges[0].Name = row.name
+		m.Superseded = row.superseded
+		in.Maps[1] = m
+
+		text := DrawHeap(in)
+		if !strings.Contains(text, row.want) || strings.Contains(text, "last: ") == row.superseded {
+			t.Errorf("the heading is not as in %+v:\n%s", row, text)
 		}
 	}
 }

@@ -215,10 +215,26 @@ var signs = map[string]string{
 	"cut off":       "/",
 }
 
-// wordOrSign returns the content of a cell in a node's column: the word if such columns are wide, and otherwise its sign, which
-// it adds to the legend.
+// glosses explain the words that do not explain themselves.
+var glosses = map[string]string{
+	"joining":       "a new replica, without a vote yet",
+	"pre-candidate": "asks whether it could win an election",
+}
+
+// explain adds an entry to the legend, once.
+func (m *matrix) explain(entry string) {
+	if !slices.Contains(m.legend, entry) {
+		m.legend = append(m.legend, entry)
+	}
+}
+
+// wordOrSign returns the content of a cell in a node's column: the word if such columns are wide, and otherwise its sign. It adds
+// what needs an explanation to the legend.
 func (m *matrix) wordOrSign(word string) string {
 	if m.spelled() {
+		if gloss := glosses[word]; gloss != "" {
+			m.explain(word + ": " + gloss)
+		}
 		size := 11
 		if len(word) > len("catching up") {
 			size = 9
@@ -227,9 +243,7 @@ func (m *matrix) wordOrSign(word string) string {
 	}
 
 	sign := cmp.Or(signs[word], "?")
-	if entry := sign + " " + word; !slices.Contains(m.legend, entry) {
-		m.legend = append(m.legend, entry)
-	}
+	m.explain(sign + " " + word)
 	return sign
 }
 

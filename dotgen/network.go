@@ -220,10 +220,10 @@ func nodeLabel(n picture.Node) string {
 	switch {
 	case n.State != alive:
 		details = []string{stateWord(n.State)}
-	case n.CatchingUp:
-		details = []string{"behind"}
 	case len(n.Leads) > 0:
 		details = leadLines(unique(n.Leads))
+	case n.CatchingUp:
+		details = []string{"catching up"}
 	}
 	label := bold("n" + n.ID.String())
 	for _, line := range details {

@@ -78,7 +78,7 @@ const maxVerdictLines = 4
 // verdict wraps the cluster's health verdict into lines of about the given number of characters. If the state is only a partial
 // view of the cluster, the note that says whose view it is comes first.
 func verdict(s picture.State, letters int) (lines []string) {
-	text := s.Verdict
+	text := health.NameDirectory(s.Verdict)
 	if s.Partial != "" {
 		text = s.Partial + "; " + text
 	}

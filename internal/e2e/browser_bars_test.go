@@ -29,7 +29,7 @@ func TestBrowserDrawsTheHeapToScale(t *testing.T) {
 	l.must("m 450k")
 	const marked = `[...document.querySelectorAll(".strip .pointer title")].map((x) => x.textContent.split(": ")[1]).join("; ")`
 	b.until("marks for the four small ranges", marked+` === "hole, 128 B; block, 64 B; block, 16 B; hole, 3.8 KiB"`)
-	b.until("the mark in the legend", `document.querySelector("#space-legend").innerText.includes("tiny")`)
+	b.until("the mark in the legend", `document.querySelector("#space-legend").innerText.includes("too narrow to see")`)
 	b.quiet(false)
 }
 

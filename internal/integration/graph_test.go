@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,11 @@ func TestGraphShowsTheHeap(t *testing.T) {
 			`\"hello\"`, "named third", "3 blocks, 0 holes", "last: write 0x500000001000", "penwidth")
 		graphHas(t, a.Do(t, "DELETE /v1/allocations/0x500000001070", graph),
 			`id="free_0x500000001070"`, `!id="block_0x500000001070"`, "2 blocks, 1 hole", "last: free 0x500000001070")
+
+		// A transaction is described by what it did.
+		const transact = `POST /v1/transactions {"do":[%s]}`
+		graphHas(t, a.Do(t, fmt.Sprintf(transact, `{"add":{"address":"0x500000001008","delta":1}}`), graph), "last: write 0x500000001008")
+		graphHas(t, a.Do(t, malloc, fmt.Sprintf(transact, `{"free":{"address":"0x500000001070"}}`), graph), "last: free 0x500000001070")
 
 		// The holder of a write-back lease may have newer bytes, and looking must not revoke the lease.
 		graphHas(t, a.Do(t, `POST /v1/leases {"address":"0x500000001000","mode":"w","length_ms":5000}`, graph), "!hello", "(bytes unknown)")

@@ -352,6 +352,7 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 			c.noteDefect("CHANGE2: %v", err) // locate has checked the range
 		}
 		c.log(e, m, x.Address, x.Length())
+		c.noteChange(message.WRITE, x.Address) // a viewer of the heap wants to know what the item did
 	}
 	return acks
 }
@@ -428,6 +429,12 @@ func (c *Company) changeBlock(e *entry, m *message.Message, x *message.Item) mes
 		c.count++
 	}
 	c.logChange(e, m, x.Address, x.Size)
+
+	effect := message.MALLOC // for viewers of the heap
+	if x.Kind == message.FreeBlock {
+		effect = message.FREE
+	}
+	c.noteChange(effect, x.Address)
 	return r.acks
 }
 

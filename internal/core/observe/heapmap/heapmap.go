@@ -27,7 +27,7 @@ type Map struct {
 
 // Change is the last operation that changed a company's data. It is zero if the replica has applied none since it loaded its state.
 type Change struct {
-	Operation string       `json:"operation,omitempty"` // as `log` shows it
+	Operation string       `json:"operation,omitempty"` // as `log` shows it; for a transaction, what its last item did
 	Address   message.Addr `json:"address,omitzero"`    // 0 for a change of keys
 	Index     uint64       `json:"index,omitempty"`     // of its log entry
 }

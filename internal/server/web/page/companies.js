@@ -211,7 +211,7 @@ export class AddressSpace {
     }
     this.legend.dataset.shown = `${kinds} ${tiny}`;
     const entries = kinds.map((kind) => make("span", {}, make("span", { class: `swatch ${kind}` }), ` ${segmentKinds[kind]}`));
-    this.legend.replaceChildren(...entries, tiny ? make("span", {}, "▼ tiny") : "", make("span", {}, explanation));
+    this.legend.replaceChildren(...entries, tiny ? make("span", {}, "▼ too narrow to see") : "", make("span", {}, explanation));
   }
 
   /**
