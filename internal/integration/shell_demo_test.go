@@ -204,6 +204,34 @@ func TestDemoBuildsAFragmentedHeap(t *testing.T) {
 	})
 }
 
+// electingHeap reports that company 2 has no leader, the first time that it is asked.
+type electingHeap struct {
+	*client.Heap
+	asked bool
+}
+
+func (h *electingHeap) Companies(ctx context.Context) ([]client.Company, error) {
+	all, err := h.Heap.Companies(ctx)
+	if err == nil && !h.asked {
+		all[2].Leader = nil
+	}
+	h.asked = true
+	return all, err
+}
+
+func TestDemoUsesACompanyThatIsElectingALeader(t *testing.T) {
+	demoTest(t, 1, 2, func(t *testing.T, l *shellLauncher) {
+		s := openDemoShell(t, l, func(h *client.Heap) drill.Heap { return &electingHeap{Heap: h} })
+		s.must("demo")
+
+		blocks := s.table()
+		if company, _ := blocks[len(blocks)-1].Address.Company(); company != 2 {
+			t.Errorf("the demo's last block is in company %s, want company 2", company)
+		}
+		s.stopClean()
+	})
+}
+
 func TestDemoWaitsOutALostQuorum(t *testing.T) {
 	demoTest(t, 3, 2, func(t *testing.T, l *shellLauncher) {
 		s := openDemoShell(t, l, nil)

@@ -20,6 +20,10 @@ const (
 	holeEvery    = 4                    // one in so many slots of a company is freed by the build
 	pausePoll    = 5 * time.Millisecond // how often Pause looks whether the turns have ended
 	resumePoll   = 100 * time.Millisecond
+
+	// electionPatience is how long Start waits for companies that are electing a leader, as they do after a kill or a restore.
+	electionPatience = 3 * time.Second
+	electionPoll     = 100 * time.Millisecond
 )
 
 // Heap is what the demo needs of a cluster. client.Heap implements it.
@@ -103,7 +107,7 @@ func Start(ctx context.Context, heap Heap, held func() bool) (*Demo, error) {
 
 // chooseCompanies returns up to maxCompanies that have a leader, evenly spaced among all of those.
 func chooseCompanies(ctx context.Context, heap Heap, directory *message.Directory) ([]message.CompanyID, error) {
-	all, err := heap.Companies(ctx)
+	all, err := companiesAfterElections(ctx, heap)
 	if err != nil {
 		return nil, err
 	}
@@ -120,6 +124,25 @@ func chooseCompanies(ctx context.Context, heap Heap, directory *message.Director
 		chosen[i] = usable[i*len(usable)/len(chosen)].ID
 	}
 	return chosen, nil
+}
+
+// companiesAfterElections lists the companies once none is electing a leader, or after electionPatience.
+func companiesAfterElections(ctx context.Context, heap Heap) ([]client.Company, error) {
+	electing := func(c client.Company) bool {
+		hasMajority := 2*c.Alive > len(c.Owners)
+		return c.Leader == nil && hasMajority && !c.Held
+	}
+
+	giveUp := time.Now().Add(electionPatience)
+	for {
+		all, err := heap.Companies(ctx)
+		if err != nil || !slices.ContainsFunc(all, electing) || time.Now().After(giveUp) {
+			return all, err
+		}
+		if !wait.Sleep(ctx, electionPoll) {
+			return nil, ctx.Err()
+		}
+	}
 }
 
 // choosePrefix returns the first of "demo-", "demo2-" and so on with which no name begins. Another shell may be running a demo, or
