@@ -20,7 +20,7 @@ import (
 )
 
 // session runs lines on a cluster of its own and returns what was said.
-func session(t *testing.T, nodes string, lines []string) (out, errs string) {
+func session(t *testing.T, nodes string, lines []string, flags ...string) (out, errs string) {
 	t.Helper()
 	dir := t.TempDir()
 	for name, size := range map[string]int{"photo.png": 3000, "a name with spaces": 9000, "123": 5000} {
@@ -28,7 +28,7 @@ func session(t *testing.T, nodes string, lines []string) (out, errs string) {
 			t.Fatal(err)
 		}
 	}
-	cmd := exec.Command(binary, "up", "-q", "-n", nodes, "-o", "json")
+	cmd := exec.Command(binary, append([]string{"up", "-q", "-n", nodes, "-o", "json"}, flags...)...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "HOME="+dir, "NO_COLOR=1", "EDITOR=true")
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\n")
 	var stdout, stderr bytes.Buffer
@@ -57,12 +57,13 @@ func TestHelpExamples(t *testing.T) {
 	before := map[string]string{"revive 2": "kill 2", "revive 2 --wipe --yes": "kill 2", "resume 1": "pause 1", "revive all": "kill 2", "resume all": "pause 1",
 		"commit": "begin", "abort": "begin", "disk full 2": "kill 2", "corrupt 2": "kill 2", "corrupt 2 --seed 7": "kill 2",
 		"release 0x500000001000": "lease 0x500000001000 w", "release _": "lease _ w",
+		"raft step from 1 to 0,2": "raft timeout 1", "raft step all": "raft timeout 1",
 		"page 0x500000001000": "map 0x500000001000", "receipt": "set receipts on; add 0x500000001000 1"}
 	after := map[string]string{"begin": "commit", "kill 2": "revive 2", "kill leader": "revive all", "trace kill 0": "revive 0", "kill 1 2 --yes": "revive 1 2", "kill 2 --power": "revive 2", "pause 1": "resume 1", "set output json": "set output json",
 		"disk full 2": "heal; revive 2", "corrupt 2": "revive 2 --wipe --yes", "corrupt 2 --seed 7": "revive 2 --wipe --yes",
 		"kill 2 --for 5s": "revive 2", "pause 1 --for 5s": "resume 1", "partition 0,1|2": "heal", "partition 0>1": "heal", "partition 0|1|2 --for 5s": "heal"}
 	lines := []string{"m 12k"}
-	var last []string
+	var last, lessons []string
 	count := 1
 	for _, example := range repl.Examples() {
 		switch {
@@ -72,6 +73,9 @@ func TestHelpExamples(t *testing.T) {
 			continue // they open a window; package admin tests them with a fake xdot
 		case strings.Contains(example, "--token"):
 			continue // it needs the token of a lock that is held
+		case strings.HasPrefix(example, "lesson"):
+			lessons = append(lessons, example) // they need a cluster of their own
+			continue
 		case strings.HasPrefix(example, "f "):
 			last = append(last, "m 100", example)
 			count += 2
@@ -95,6 +99,9 @@ func TestHelpExamples(t *testing.T) {
 	}
 	out, errs := session(t, "3", append(lines, last...))
 	failed(t, out, errs, count)
+
+	out, errs = session(t, "5", lessons, "--learn")
+	failed(t, out, errs, len(lessons))
 }
 
 // runBlock executes the setup of a block, and then the commands, as a script in a new cluster.
