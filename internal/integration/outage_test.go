@@ -131,8 +131,9 @@ func TestEveryCommandReturnsWithoutAMajority(t *testing.T) {
 	const limit = 20 * time.Second // some commands try several things in turn
 	// These wait by design: until Ctrl-C, or for as long as an argument says.
 	waitsByDesign := regexp.MustCompile(`^(sleep|watch|drill)\b|^(kv|doc) watch .*--for|^lock .*--wait|^kill all --power --for`)
-	// These samples of long commands are refused before they could wait, as in a script, for their arguments, or without a hold.
-	refused := regexp.MustCompile(`^(watch|kv watch|doc watch|recover|raft (step|drop|timeout)|kv put t \{|snap save .*--since)`)
+	// These samples of long commands are refused before they could wait, as in a script, for their arguments, or without a hold
+	// or a demo. TestDemoWaitsOutALostQuorum stops a demo without a majority.
+	refused := regexp.MustCompile(`^(watch|kv watch|doc watch|recover|raft (step|drop|timeout)|demo stop|kv put t \{|snap save .*--since)`)
 	eachOutage(t, func(t *testing.T, l *shellLauncher, snapshot []byte) {
 		lines := shellSamples(map[string]string{"ADDRESS": "block", "FILE": "@file", "SNAPSHOT": "last", "TABLE": "t", "KEYS": "text", "KEY": "a", "PREFIX": "a", "TYPE": "any",
 			"JSON": "{}", "DOCUMENT": "todo/a", "NAMESPACE": "todo", "ENTRY": "@0", "TARGET": "b", "TOOL": "hash", "PAGER": "live", "URL": "http://127.0.0.1:1", "LABEL": "fresh",
