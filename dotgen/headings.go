@@ -57,6 +57,9 @@ func heapTitle(sections []section) string {
 	text := plural.Count(allocations, "allocation") + ", " + short(bytes)
 	if allocations+hidden == 0 && unseen == 0 {
 		text = "no allocations"
+		if old > 0 {
+			text = "no known allocations"
+		}
 	}
 	if hidden > 0 {
 		text += fmt.Sprintf(", and %d more that were not loaded", hidden)
@@ -285,7 +288,10 @@ func (s *section) facts() []string {
 		return append(facts, listed, "its node is too old to report free ranges and tables")
 	}
 
-	if len(s.Ranges) == 0 && s.TableBytes == 0 {
+	switch empty := len(s.Ranges) == 0 && s.TableBytes == 0; {
+	case empty && s.Old:
+		facts = append(facts, "no known blocks")
+	case empty:
 		facts = append(facts, "empty")
 	}
 	if total := s.Total(); total.Blocks+total.Holes > 0 {

@@ -60,7 +60,7 @@ type mapVersion struct {
 // cachedMap is the last map that was read of a company, and how current it is.
 type cachedMap struct {
 	*heapmap.Map            // nil until a read succeeds
-	have         mapVersion // the version of Map; set by readNode
+	have         mapVersion // the version that was read last; set by readNode. Map is at least as new.
 	want         mapVersion // the version in the latest picture; set by startReads. Map is current if this equals have.
 	behindSince  time.Time  // when a round first saw have and want differ since the last read; zero if none has
 
@@ -158,9 +158,7 @@ func (r *mapReader) startReads(ctx context.Context, s picture.State) (started []
 			c.behindSince = time.Now()
 		}
 
-		// Read from a follower only if there is no map yet, because its copy may be older than the last map of a leader.
-		useful := c.want.leads || c.Map == nil
-		if n := c.want.node; useful && r.mayRead(n) {
+		if n := c.want.node; r.mayRead(n) {
 			byNode[n] = append(byNode[n], c.want)
 		}
 	}
@@ -216,11 +214,14 @@ func (r *mapReader) readNode(ctx context.Context, n message.NodeID, versions []m
 		r.mu.Lock()
 		// Discard the map if the company's source has changed during the read, because the new leader may have answered first.
 		if c := r.companies[v.company]; c.want.node == n {
-			if c.Map != nil && m.Last.Index > c.Last.Index {
+			advanced := c.Map != nil && m.Last.Index > c.Last.Index
+			if advanced {
 				c.changedIn = r.round
 				r.lastChange = r.round
 			}
-			c.Map = m
+			if c.Map == nil || v.leads || advanced { // a follower's copy may be older than the last map of a leader
+				c.Map = m
+			}
 			c.have = v
 			c.behindSince = time.Time{}
 		}

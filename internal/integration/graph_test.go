@@ -85,3 +85,43 @@ func TestLiveGraphShowsAFaultUnderLoad(t *testing.T) {
 		})
 	})
 }
+
+// A company can change and then lose its majority between two pictures. The graph then shows the copy of a surviving replica.
+func TestLiveGraphShowsASurvivorsNewerCopy(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.Companies(1))
+		h := c.Dial(2)
+		ctx, cancel := context.WithCancel(t.Context())
+		var tasks sync.WaitGroup
+		defer tasks.Wait()
+		defer cancel()
+		graphs := make(chan string) // while nobody receives, the watcher reads nothing
+		tasks.Go(func() {
+			_ = h.WatchGraph(ctx, "allocations", func(dot string) error {
+				for range 2 { // once to show the graph, and once to continue
+					select {
+					case graphs <- dot:
+					case <-ctx.Done():
+					}
+				}
+				return nil
+			})
+		})
+		graphHas(t, <-graphs, "no allocations")
+
+		block := testcluster.Must[message.Allocation](t)(h.Malloc(t.Context(), 100)).Address
+		time.Sleep(2 * time.Second)
+		c.Kill(0, 1)
+		time.Sleep(2 * time.Second)
+
+		var graph string
+		for end := time.After(5 * time.Second); ; {
+			select {
+			case graph = <-graphs:
+			case <-end:
+				graphHas(t, graph, "company 1: unavailable", "may be out of date", "block_"+block.String(), "!no allocations")
+				return
+			}
+		}
+	})
+}
