@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
@@ -35,7 +36,11 @@ func (s *Shell) resolveName(c *Call, name string) (message.Addr, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	a, err := s.Heap.Named(ctx, name)
-	if message.CodeOf(err) != message.NotAllocated {
+	code := message.CodeOf(err)
+	if outage := code == message.Unavailable || code == message.Timeout; outage && s.ForPeople() && c.effect() == NoChange {
+		return a, multistep.Interrupted(err, "nothing was read") // the client cannot know that no change was to follow
+	}
+	if code != message.NotAllocated {
 		return a, err
 	}
 

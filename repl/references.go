@@ -11,8 +11,9 @@ import (
 //
 // A command that should set a reference says so in Verb.Sets, and is said to claim it. The command's own arguments still see the old
 // value, but the old value does not outlive the command: however that ends, the reference either has its result or is unset (REPL9).
-// Thus `f _` after a failed `m` cannot free an older allocation. Only a listing without rows leaves the reference alone. doubt.go
-// handles the case in which the shell cannot tell what a command should have set.
+// Thus `f _` after a failed `m` cannot free an older allocation. Only a listing without rows leaves the reference alone. At the
+// prompt, a `t` that is incomplete still sets `_` to its last row, although it counts as failed.
+// doubt.go handles the case in which the shell cannot tell what a command should have set.
 type Reference uint8
 
 const (
@@ -38,6 +39,7 @@ type references struct {
 // unsetReason says why a reference cannot be used. The zero value means that it can.
 type unsetReason struct {
 	why     string    // a clause, such as "`m` failed"
+	command string    // the name of the command that should have set the reference
 	pending *Detached // the command that will set the reference, unless a later one claims it first
 }
 
@@ -91,7 +93,7 @@ func (s *Shell) invalidate(claim referenceClaim, outcome string) {
 	if claim.reference == NoReference {
 		return
 	}
-	s.unset[claim.reference] = unsetReason{why: "`" + claim.command + "` " + outcome}
+	s.unset[claim.reference] = unsetReason{why: "`" + claim.command + "` " + outcome, command: claim.command}
 	if claim.reference == LastAddress {
 		s.chosen = 0 // forget the address that the user chose last: see lastAddress
 	}
@@ -146,6 +148,8 @@ func (s *Shell) checkReference(r Reference) error {
 		advice = pendingAdvice
 	case s.AgainAllocates():
 		advice = "run `again` to retry the allocation, or give an address or a name"
+	case reason.command == "t" && s.ForPeople(): // do not recommend the command that has just failed
+		advice = "give an address or a name"
 	}
 	return message.Errorf(message.InvalidArgument, "_ is not set, because %s; %s", reason.why, advice)
 }

@@ -2,7 +2,9 @@ package repl
 
 import (
 	"io"
+	"strings"
 
+	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 )
@@ -15,6 +17,7 @@ type Listing[T any] struct {
 	Row     func(T) []string
 	Show    func(column, cell string) string // formats a cell of the table; may be nil
 	Paint   func(column, cell string) string // colors a cell of the table; nil means Shell.Paint
+	Key     func() []string                  // explains the marks in the rows so far, above a table that needs paging; may be nil
 }
 
 // Stream prints a list, and returns the number of its items. each produces the list by calling do for every item. A table or CSV is
@@ -58,7 +61,7 @@ func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r
 		end = w.Flush
 
 	default:
-		t := &streamedTable{columns: l.Columns, right: l.Right, show: l.Show, paint: l.Paint, sh: s}
+		t := &streamedTable{columns: l.Columns, right: l.Right, show: l.Show, paint: l.Paint, key: l.Key, sh: s}
 		if t.paint == nil {
 			t.paint = s.Paint
 		}
@@ -96,6 +99,7 @@ type streamedTable struct {
 	right   []bool
 	show    func(column, cell string) string
 	paint   func(column, cell string) string
+	key     func() []string
 	width   int        // of the terminal when the first page was printed, or 0
 	rows    [][]string // the first page, until it is printed
 	widths  []int      // of the columns; nil until then
@@ -132,7 +136,26 @@ func (g *streamedTable) printFirstPage() error {
 	g.widths = format.Widths(g.columns, g.rows)
 	rows := g.rows
 	g.rows = nil
+	if err := g.printKey(len(rows)); err != nil {
+		return err
+	}
 	return format.WriteTable(g.sh.Console, g.columns, rows, g.right, g.width, g.paint)
+}
+
+// printKey prints the key above a number of rows, if the notes below them would not be on the first screen.
+func (g *streamedTable) printKey(rows int) error {
+	if g.key == nil {
+		return nil
+	}
+
+	const otherRows = 4 // the header, the totals, a wrapped note, and the pager's prompt
+	lines := g.key()
+	_, height := terminalSize(g.sh.Options.Out)
+	if len(lines) == 0 || height == 0 || rows+len(lines)+otherRows <= height {
+		return nil
+	}
+	_, err := io.WriteString(g.sh.Console, tty.Fold(strings.Join(lines, "\n"), g.width)+"\n")
+	return err
 }
 
 func (g *streamedTable) end() error {

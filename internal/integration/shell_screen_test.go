@@ -140,6 +140,21 @@ func TestTerminalShowsOldRows(t *testing.T) {
 	})
 }
 
+// The key to the marks is on the first screen of a table that needs several. A failed lookup knows whether it was for a read.
+func TestTerminalExplainsAnOutageFirst(t *testing.T) {
+	withOneCompany(t, 3, func(t *testing.T, l *shellLauncher) {
+		l.do(strings.Repeat("m 16;", 30) + "m 16 as b; kill 0 1; sleep 3s")
+		fresh := l.newShellHeap(t)
+		above, _, _ := strings.Cut(l.atTerminal(t, fresh, "t", repl.ExitFailed), "0x5")
+		wantTexts(t, "above the rows", above, "[N] is an owner that is down", "(old) rows may be out of date")
+
+		for line, want := range map[string]string{"r b 4": "nothing was read", "w b 1 x": "nothing was changed"} {
+			got := strings.Join(strings.Fields(l.atTerminal(t, fresh, line, repl.ExitFailed)), " ")
+			wantTexts(t, line, got, "look up the name", want)
+		}
+	})
+}
+
 // A long table is printed page by page. A later row with a wide cell must still fit, and no row or hole may be lost between pages.
 func TestTerminalShowsLongTables(t *testing.T) {
 	withOneCompany(t, 3, func(t *testing.T, l *shellLauncher) {

@@ -174,8 +174,8 @@ func healthyCount(allNodes []health.Node, allCompanies []health.Company) string 
 			companies++
 		}
 	}
-	return fmt.Sprintf("%d of %s and %d of %s are healthy",
-		nodes, plural.Count(len(allNodes), "node"), companies, plural.Count(len(allCompanies), "company"))
+	return fmt.Sprintf("%d of %s and %d of %d companies are healthy",
+		nodes, plural.Count(len(allNodes), "node"), companies, len(allCompanies))
 }
 
 // nodeProblems describes the problems of a node, or returns "" if it is healthy.

@@ -179,7 +179,8 @@ func stopDemo(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Failure = message.Errorf(message.Broken, "%s; unless you ran `recover`, that is a bug: run `sysdump` and report it", lossText(report))
 	case !report.Finished:
 		r.Failure = message.Errorf(message.Unavailable,
-			"the demo could not finish: %s; it keeps trying; run `status` to see what to repair, and then `demo stop` again",
+			"the demo has stopped its load, but could not finish: %s; it now only retries that cleanup; "+
+				"run `status` to see what to repair, and then `demo stop` again",
 			unfinishedText(report))
 	}
 	return r, nil

@@ -461,7 +461,9 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		table = view.heap.DetailedTable
 		l.Row = view.cells
 		l.Paint = view.paint
+		l.Key = view.key
 	}
+	atPrompt := view != nil && s.Options.Interactive
 
 	leases, leasesErr := fetchLeases(s, c)
 	if len(leases.all) > 0 {
@@ -488,8 +490,10 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			bytes += a.Size
 			a.Blocks = format.Blocks(a.Allocation)
 			row := allocationRow{Allocation: a.Allocation, Name: a.Name, old: a.Old != nil}
-			if !row.old { // `_` must not stand for an allocation that may be gone
+			if !row.old || atPrompt { // in a script, `_` must not stand for an allocation that may be gone
 				s.SetListedAddress(a.Address)
+			}
+			if !row.old {
 				leasesErr = cmp.Or(leasesErr, leases.check(a.Allocation)) // keeps the first reason why leases may be missing
 				row.Name = cmp.Or(names[a.Address], a.Name)
 				row.NameUnknown = row.Name == "" && namesErr != nil
@@ -505,6 +509,9 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	if err != nil || s.Output != "table" {
 		return r, err
+	}
+	if incomplete := listing.From(c.Ctx).Err() != nil; incomplete && atPrompt && count > 0 {
+		s.KeepReference() // the command will count as failed, but the user has seen the row that `_` stands for
 	}
 
 	total := plural.Count(count, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(leasesErr)

@@ -153,13 +153,21 @@ func (v *heapView) notes() string {
 	if v.holes > 0 {
 		text = "; " + plural.Count(v.holes, "hole") + ", " + message.SizeText(v.holeBytes)
 	}
-	if len(v.marked) > 0 {
-		text += "\n[N] is an owner that is down: " + v.describeMarked()
-	}
-	if len(v.old) > 0 {
-		text += "\n(old) rows may be out of date: " + v.describeOld()
+	for _, line := range v.key() {
+		text += "\n" + line
 	}
 	return text
+}
+
+// key explains the marks in the rows so far.
+func (v *heapView) key() (lines []string) {
+	if len(v.marked) > 0 {
+		lines = append(lines, "[N] is an owner that is down: "+v.describeMarked())
+	}
+	if len(v.old) > 0 {
+		lines = append(lines, "(old) rows may be out of date: "+v.describeOld())
+	}
+	return lines
 }
 
 // describeMarked returns a text such as "nodes 0,1 are dead, node 2 is paused".
