@@ -32,6 +32,8 @@ type Feature struct {
 	// HeldChange runs in place of Verb.Run while `raft hold` has suspended a company. A change to that company cannot finish until
 	// the user delivers its messages, so it must not block the shell.
 	HeldChange func(*Shell, *Call) (Result, error)
+	// HoldNote returns a note for a user whose command has failed because of a hold, or "" if the feature has nothing to add.
+	HoldNote func(*Shell) string
 	// Pause suspends the feature's background load until resume is called. It waits for requests in progress until ctx ends.
 	Pause func(ctx context.Context, s *Shell) (resume func())
 	Close func(*Shell) // called when the shell ends; stops the feature's background work

@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // This file adapts the shell to a hold. `raft hold` stops a company's timers and queues its messages, so a change to that company
@@ -46,7 +47,7 @@ func (s *Shell) blameHold(ctx context.Context, err error) error {
 	if !looksLikeOutage || s.Options.Control == nil {
 		return err
 	}
-	if alreadyBlamed := strings.Contains(err.Error(), " is held"); alreadyBlamed {
+	if blamesHold(err) {
 		return err
 	}
 
@@ -57,6 +58,25 @@ func (s *Shell) blameHold(ctx context.Context, err error) error {
 		return message.Errorf(code, "%v; note that %s", err, hold.Explain(id, hold.Suspected, ""))
 	}
 	return err
+}
+
+// blamesHold reports whether an error has the text of hold.Explain.
+func blamesHold(err error) bool { return strings.Contains(err.Error(), " is held") }
+
+// printHoldNotes follows an error about a hold with the notes of the features, if the user has typed the command.
+func (s *Shell) printHoldNotes(err error) {
+	nested := s.Console.outer != nil
+	if err == nil || nested || !s.ForPeople() || !blamesHold(err) {
+		return
+	}
+	for _, f := range features {
+		if f.HoldNote == nil {
+			continue
+		}
+		if note := f.HoldNote(s); note != "" {
+			s.Console.Say(format.Gray, note)
+		}
+	}
 }
 
 // holdLookup is the most that blameHold delays an error.
@@ -168,10 +188,15 @@ func (d *Detached) hasEnded() bool {
 
 // Announce prints the outcome of the command. If the user has typed the command, the outcome reaches the user even from a nested
 // command whose output nobody sees, such as the `heal` with which a lesson restores the cluster.
-func (d *Detached) Announce(s *Shell, outcome string) {
+func (d *Detached) Announce(s *Shell, outcome string, committed bool) {
 	con := s.Console
 	if con.outer != nil && !d.nested {
 		con = con.outer
+		effect := "ended"
+		if committed {
+			effect = "committed"
+		}
+		con.Say(format.Gray, "note: the replay has released the hold, which "+effect+" your pending command:")
 	}
 	con.Say("", outcome)
 }

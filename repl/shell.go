@@ -441,6 +441,7 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 	} else {
 		err = s.report(cmd.Verb.Name, r, took)
 	}
+	s.printHoldNotes(err)
 
 	// Clean up. A field that is too large for memory has a temporary file.
 	for _, f := range r.Fields {

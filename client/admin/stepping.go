@@ -281,7 +281,14 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 
 	m := pending[i]
 	lost := func(why string) stepping.Step {
-		return stepping.Step{Message: &m, Node: m.To, Lost: true, Text: "misses it, because " + why, Sent: []uint64{}}
+		return stepping.Step{
+			Message:  &m,
+			Node:     m.To,
+			Lost:     true,
+			Text:     "misses it, because " + why,
+			Detailed: "not delivered, because " + why,
+			Sent:     []uint64{},
+		}
 	}
 
 	// Have the receiver prepare for the message, and note its state.

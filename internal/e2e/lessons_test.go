@@ -235,6 +235,27 @@ func TestLessonReportsTheStudentsPendingCommands(t *testing.T) {
 	if !strings.Contains(got, "`m 16 as bar`: ") || strings.Contains(got, "`w _ 3 old`") {
 		t.Errorf("`lesson next` prints\n%s\nwant the outcome of the student's `m`, and not that of the lesson's `w`", got)
 	}
+	if !strings.Contains(got, "note: the replay has released the hold, which ") {
+		t.Errorf("`lesson next` prints\n%s\nwant a note on what has decided the student's `m`", got)
+	}
+}
+
+// While a lesson's company has no leader, the student can still use `_`, and errors lead back to the lesson.
+func TestLessonGuidesTheStudentWithoutALeader(t *testing.T) {
+	s := newStudent(t)
+	s.expectStep("lesson 7", figure8, 1)
+	s.continueTo(figure8, 2, 2)
+
+	const wayBack = "to stay in lesson 7, run `lesson next`"
+	for _, c := range []struct{ line, want string }{
+		{"t", "allocated (old)"},
+		{"r _ 3", "company 1 is held"}, // and not that `_` is unset
+	} {
+		got := strings.Join(strings.Fields(s.step(c.line, false)), " ")
+		if !strings.Contains(got, c.want) || !strings.Contains(got, wayBack) {
+			t.Errorf("`%s` prints\n%s\nwant %q and %q", c.line, got, c.want, wayBack)
+		}
+	}
 }
 
 // LESSONS1: neither the address nor the size of a block makes it the lesson's.

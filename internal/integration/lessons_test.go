@@ -15,6 +15,7 @@ func TestLessonsLeaveOtherClustersAlone(t *testing.T) {
 		wantText(t, "a cluster for work", said, "was not started with --learn; nothing was changed", "`./run.sh 5 --learn`")
 		wantText(t, "its faults afterward", shellTranscript(t, l.tableOptions(), "faults\n"), "slow 0 1 5ms")
 		wantText(t, "the list", shellTranscript(t, l.tableOptions(), "lesson\n"), "lesson 7  Figure 8", "lesson 9  A page that moves")
+		wantText(t, "its advice", shellTranscript(t, l.tableOptions(), "lesson\n"), "cannot use this cluster", "`./run.sh 5 --learn`")
 	})
 }
 

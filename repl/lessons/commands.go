@@ -42,8 +42,9 @@ func Feature() repl.Feature {
 				"`h lessons 1` shows a whole lesson as text, with its answers.",
 			Examples: []string{"lesson", "lesson 1", "lesson next", "lesson back"},
 		}},
-		Groups: map[string][]string{"monitoring": {"lesson"}},
-		Values: map[string]string{"LESSON": "the number of a lesson, as listed by `lesson`"},
+		HoldNote: holdNote,
+		Groups:   map[string][]string{"monitoring": {"lesson"}},
+		Values:   map[string]string{"LESSON": "the number of a lesson, as listed by `lesson`"},
 	}
 }
 
@@ -101,6 +102,15 @@ func run(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 }
 
+// holdNote is Feature.HoldNote. The advice in an error about a hold would lead the student off the lesson's path.
+func holdNote(s *repl.Shell) string {
+	p := repl.StateOf[progressState](s)[""]
+	if p == nil || p.lesson == nil || p.shown == len(p.lesson.Steps) {
+		return ""
+	}
+	return fmt.Sprintf("note: to stay in lesson %d, run `lesson next` instead, which takes the next step for you", p.lesson.Number)
+}
+
 // list is `lesson`.
 func (p *player) list() repl.Result {
 	type entry struct {
@@ -120,6 +130,9 @@ func (p *player) list() repl.Result {
 	r.Fields = []repl.Field{{"lessons", all}}
 
 	advice := "`lesson 1` starts the first lesson. `lesson next` then takes one step, and `lesson back` returns to the one before."
+	if p.lesson == nil && message.CodeOf(p.checkSuitable()) == message.Unsupported {
+		advice = "The lessons cannot use this cluster. To take them, " + startAdvice + "."
+	}
 	if p.lesson != nil {
 		advice = fmt.Sprintf("You are at step %d of %d in lesson %d. %s", p.current, len(p.lesson.Steps), p.lesson.Number, p.wayOn())
 		r.Fields = append(r.Fields, repl.Field{"lesson", p.lesson.Number}, repl.Field{"step", p.shown})
@@ -147,7 +160,8 @@ func (p *player) start(word string) (repl.Result, error) {
 	}
 
 	setup := format.Map(p.course.Setup, func(c lesson.Command) string { return c.Line })
-	p.note("note: the lesson has run `" + strings.Join(setup, "; ") + "`; `_` is the new block")
+	p.note("note: the lesson has run `" + strings.Join(setup, "; ") + "`; `_` is the new block, " +
+		"in whose last bytes the lesson has written a random tag, to recognize it later")
 	return p.play()
 }
 

@@ -65,7 +65,7 @@ func ranges(ids []uint64) string {
 	return strings.Join(parts, ",")
 }
 
-// pendingLines lists the pending messages of a held company. With fold, those that no longer matter share one line, which has only
+// pendingLines lists the pending messages of a held company. With fold, those that no longer matter are listed at the end, only by
 // their numbers.
 func pendingLines(v raftlog.View, fold bool) []string {
 	switch {
@@ -91,21 +91,29 @@ func pendingLines(v raftlog.View, fold bool) []string {
 	}
 
 	lines := []string{"pending:"}
+	if len(runs) == 0 {
+		lines[0] = "pending: only leftover messages"
+	}
 	for _, r := range runs {
 		lines = append(lines, fmt.Sprintf("  %s  %s  %s", r.ids(), r.route(), r[0].Text))
 	}
 
 	var folded []string
 	if len(obsolete) > 0 {
-		folded = append(folded, "obsolete: "+obsolete.ids())
+		folded = append(folded, "for a past election or leader: "+obsolete.ids())
 	}
 	if len(forDead) > 0 {
 		folded = append(folded, "for dead nodes: "+forDead.ids())
 	}
-	if len(folded) > 0 {
-		lines = append(lines, "  ("+strings.Join(folded, "; ")+")")
+	if len(folded) == 0 {
+		return lines
 	}
-	return lines
+
+	const usualWidth = 80
+	if line := "  (" + strings.Join(folded, "; ") + ")"; len(line) <= usualWidth {
+		return append(lines, line)
+	}
+	return append(lines, format.Map(folded, func(part string) string { return "  (" + part + ")" })...)
 }
 
 // stepsText shows each message of a command, and below it what its receiver did. Broadcasts with the same effect are combined.
@@ -133,7 +141,10 @@ func stepsText(steps []stepping.Step, width int) string {
 			indent = "  "
 		}
 
-		text := who + " " + effectText(first, sent, width > 0)
+		text := effectText(first, sent, width > 0)
+		if needsSubject := width == 0 || !first.Lost; needsSubject {
+			text = who + " " + text
+		}
 		folded := tty.Fold(text+"\n", max(0, width-len(indent)))
 		for line := range strings.Lines(folded) {
 			b.WriteString(indent + strings.TrimLeft(line, " "))

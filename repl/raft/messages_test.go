@@ -49,7 +49,7 @@ func TestOnlyATerminalFoldsMessages(t *testing.T) {
 		},
 	}
 	for fold, want := range map[bool]string{
-		true:  "pending:\n  3  n0 -> n1  append\n  (obsolete: 1,2; for dead nodes: 4)",
+		true:  "pending:\n  3  n0 -> n1  append\n  (for a past election or leader: 1,2; for dead nodes: 4)",
 		false: "pending:\n  1,2  n0 -> n1,n2  vote\n  3,4  n0 -> n1,n2  append",
 	} {
 		if got := strings.Join(pendingLines(v, fold), "\n"); got != want {

@@ -368,7 +368,7 @@ func reportDecided(s *repl.Shell, c *repl.Call) {
 	for id := range companies {
 		v, _ := awaitView(s, c, id, limit, allDecided)
 		for _, o := range takeDecided(c.Ctx, s, v) {
-			o.command.Announce(s, strings.TrimSpace(o.text(s.Console.Width())))
+			o.command.Announce(s, strings.TrimSpace(o.text(s.Console.Width())), o.Committed)
 		}
 	}
 }

@@ -37,7 +37,7 @@ type Step struct {
 	Text    string           `json:"text"`              // what the node did, as the predicate of a sentence about it
 	Sent    []uint64         `json:"sent"`              // the messages that it queued
 
-	Detailed string `json:"-"` // Text with the terms of overwritten entries, for people; "" if the step overwrote none
+	Detailed string `json:"-"` // replaces Text for people, if the step overwrote entries, or is Lost (then it needs no subject)
 }
 
 // Request is the data of a STEP, which directs one held replica. The reply to every request except Term is a Replica.
