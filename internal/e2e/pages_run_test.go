@@ -136,6 +136,10 @@ func TestPagesShell(t *testing.T) {
 // scriptLine matches the line number that ends an error in a script, but not at a terminal.
 var scriptLine = regexp.MustCompile(`(?m) \(line \d+\)$`)
 
+// earlyBlocksNote matches the note of `m` on its blocks, and then its address. A terminal shows them in the other order, but in a
+// pipe the address is buffered.
+var earlyBlocksNote = regexp.MustCompile(`(?m)^(.* in \d+ blocks: .*\n)(0x\w+\n)`)
+
 // A session that a page shows has the output that is shown. TestTutorial covers the pages in terminalPages.
 func TestPagesConsole(t *testing.T) {
 	t.Parallel()
@@ -156,7 +160,9 @@ func TestPagesConsole(t *testing.T) {
 			runBlock(t, b, &out, &out, commands)
 			// A terminal shows a size in a table with its unit, and a pipe without.
 			unitless := strings.NewReplacer(" bytes", "").Replace
-			if !outputMatches(unitless(scriptLine.ReplaceAllString(out.String(), "")), unitless(strings.Join(want, "\n"))) {
+			got := scriptLine.ReplaceAllString(out.String(), "")
+			got = earlyBlocksNote.ReplaceAllString(got, "$2$1")
+			if !outputMatches(unitless(got), unitless(strings.Join(want, "\n"))) {
 				t.Errorf("%s: the session prints\n%s\nbut the page shows\n%s", b, &out, strings.Join(want, "\n"))
 			}
 		})
