@@ -103,6 +103,9 @@ func (c *Config) Reload() error {
 // Expires returns when the certificate in use expires.
 func (c *Config) Expires() time.Time { return c.current().cert.Leaf.NotAfter }
 
+// HostNames returns the DNS names in the certificate in use. The caller must not modify them.
+func (c *Config) HostNames() []string { return c.current().cert.Leaf.DNSNames }
+
 // current reloads the files if they have changed, and returns the material in use. While a certificate and its key are being
 // replaced, only one of them may be new. The old pair stays in use until a later call finds files that match.
 func (c *Config) current() *material {

@@ -39,10 +39,10 @@ func (n *Node) openWeb() (err error) {
 		names = append(names, founding.HostOf(f.Address))
 	}
 	var secure *tls.Config
+	var certified func() []string
 	if n.cfg.Certs != nil {
-		// The node also answers to the names in its certificate.
 		secure = n.cfg.Certs.Server()
-		names = append(names, secure.Certificates[0].Leaf.DNSNames...)
+		certified = n.cfg.Certs.HostNames
 	}
 
 	// The observer is a second client, with connections of its own. Injected network faults do not affect clients, so it sees
@@ -69,6 +69,7 @@ func (n *Node) openWeb() (err error) {
 		Listener:   n.cfg.HTTP,
 		Messages:   n.cfg.Listener,
 		Names:      names,
+		Certified:  certified,
 		PublicURLs: n.cfg.PublicURLs,
 		TLS:        secure,
 		Tokens:     n.cfg.Tokens,

@@ -4,6 +4,8 @@ package e2e
 
 import (
 	"encoding/json"
+	"io"
+	"net/http"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -36,6 +38,48 @@ func TestDoctorChecksCertificates(t *testing.T) {
 		}
 		expect(t, exec.Command(binary, "doctor", "-n", "1", "--certs", dir), c.status, c.says)
 	}
+}
+
+// An operator adds the name of a load balancer to the certificates of a running cluster.
+func TestRenewalAddsHostName(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "certs")
+	if err := certs.Make(dir, nil, 1); err != nil {
+		t.Fatal(err)
+	}
+	credentials, err := certs.Load(dir, certs.Client)
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := start(t, "-n", "1", "--certs", dir).must("nodes").Nodes[0]
+
+	// The connection stays open, as that of a proxy does, so the node cannot rely on a new handshake.
+	transport := &http.Transport{TLSClientConfig: credentials.Client()}
+	defer transport.CloseIdleConnections()
+	expectStatus := func(host string, want int) {
+		t.Helper()
+		r, err := http.NewRequestWithContext(t.Context(), "GET", "https://"+node.HTTP+"/v1/origins", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Host = host
+		response, err := transport.RoundTrip(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		body, _ := io.ReadAll(response.Body) // only for the message
+		if response.StatusCode != want {
+			t.Errorf("a request for %s got %d %s, want %d", host, response.StatusCode, body, want)
+		}
+	}
+
+	expectStatus("heap.example", http.StatusForbidden)
+	if err := certs.Renew(dir, []string{"heap.example"}, 0); err != nil {
+		t.Fatal(err)
+	}
+	expectStatus("heap.example", http.StatusOK)
+	expectStatus("other.example", http.StatusForbidden)
 }
 
 // The certificates expire while the cluster runs. Its open connections continue, so only `status` can tell.

@@ -41,9 +41,14 @@ var (
 func (s *Server) sameSite(a *response, r *http.Request, rt *Route) error {
 	direct := r.Host == "" || s.knownHost(r.Host) // the request names this node, not a reverse proxy
 	if !direct && !s.publicHost(r.Host) {
-		return message.Errorf(message.Forbidden,
-			"host %s is not a name of this node; use the node's IP address, or start dmalloc with `--public-url` set to the URL that clients use",
-			message.Quote(r.Host))
+		// A renewed certificate may have the name. Only such a request looks, because that takes system calls.
+		s.addCertifiedNames()
+		direct = s.knownHost(r.Host)
+		if !direct {
+			return message.Errorf(message.Forbidden,
+				"host %s is not a name of this node; use the node's IP address, or start dmalloc with `--public-url` set to the URL that clients use",
+				message.Quote(r.Host))
+		}
 	}
 
 	if rt.crossOrigin() { // a route that pages of other allowed sites may use
@@ -154,5 +159,23 @@ func (s *Server) knownHost(host string) bool {
 	if _, err := netip.ParseAddr(name); err == nil {
 		return true
 	}
-	return s.names[strings.ToLower(strings.TrimSuffix(name, "."))] || localhost.Name(name)
+	_, known := s.names.Load(canonicalName(name))
+	return known || localhost.Name(name)
 }
+
+// addNames makes the server accept requests for these host names until it stops.
+func (s *Server) addNames(names []string) {
+	for _, name := range names {
+		s.names.Store(canonicalName(name), true)
+	}
+}
+
+// addCertifiedNames adds the names in the node's current certificate. Those of earlier certificates stay, because open connections
+// may still use them.
+func (s *Server) addCertifiedNames() {
+	if s.cfg.Certified != nil {
+		s.addNames(s.cfg.Certified())
+	}
+}
+
+func canonicalName(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }

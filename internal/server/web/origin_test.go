@@ -18,7 +18,7 @@ func TestOwnNameIsKnown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Server{names: map[string]bool{}}
+	s := &Server{}
 	for host, want := range map[string]bool{own: true, net.JoinHostPort(own, "8000"): true, own + ".evil.example": false, "evil.example:8000": false} {
 		if s.knownHost(host) != want {
 			t.Errorf("%s: %v", host, !want)

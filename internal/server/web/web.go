@@ -10,7 +10,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -104,6 +104,8 @@ type Config struct {
 	// PublicURLs are the addresses at which a reverse proxy serves this cluster, such as https://heap.example. Requests may name
 	// their hosts, and their pages are the cluster's own.
 	PublicURLs []string
+	// Certified returns the host names in the node's current certificate, which requests may be for too. It may be nil.
+	Certified func() []string
 
 	Limits  Limits
 	Spool   *spool.Budget                 // for the temporary files of all requests; nil means os.TempDir, without a limit
@@ -128,7 +130,7 @@ type Config struct {
 type Server struct {
 	cfg       Config
 	routes    []Route
-	names     map[string]bool // the host names that requests may be for
+	names     sync.Map // has a key for each host name that requests may be for
 	tokens    atomic.Pointer[[]credential]
 	grants    auth.Guard   // ends the streams of a token when it is revoked
 	origins   []string     // Config.Origins, normalized
@@ -179,7 +181,6 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg:       cfg,
 		features:  newFeatures(),
-		names:     map[string]bool{"localhost": true},
 		origins:   origins,
 		gate:      newGate(),
 		open:      newPool(int64(cfg.Limits.Open), openGrace),
@@ -189,9 +190,8 @@ func New(cfg Config) (*Server, error) {
 	if err := s.SetTokens(cfg.Tokens); err != nil {
 		return nil, err
 	}
-	for _, name := range cfg.Names {
-		s.names[strings.ToLower(strings.TrimSuffix(name, "."))] = true
-	}
+	s.addNames(append([]string{"localhost"}, cfg.Names...))
+	s.addCertifiedNames()
 
 	s.routes = routesOf(s.features)
 	s.streams = newStreams(cfg.Limits.Streams)
