@@ -1,4 +1,6 @@
 import contextlib
+import dataclasses
+import itertools
 import os
 import signal
 import threading
@@ -7,7 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import dmalloc
+from dmalloc._survey import Survey
+from dmalloc._transport import Transport
 from harness import PATIENCE, events_until, eventually
+from proxy import Proxy, refusal, reply
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause", "drain"])
@@ -107,6 +112,96 @@ def test_streams_leave_a_node_that_is_cut_off(own_cluster, monkeypatch):
         own_cluster.do(f"partition {node}|{(node + 1) % 3},{(node + 2) % 3}")
         heaps[0].table("t")["last"] = 2
         events_until(keys, lambda e: e.key == "last")
+
+
+@pytest.fixture
+def patient_surveys(monkeypatch):
+    """Lets a survey wait for its first answer, however busy the machine is."""
+    wait, is_ready = Survey.wait, Transport._is_ready
+    monkeypatch.setattr(Survey, "wait", lambda self, limit, cancel: wait(self, PATIENCE, cancel))
+    monkeypatch.setattr(
+        Transport, "_is_ready", lambda self, node: is_ready(dataclasses.replace(self, attempt_timeout=PATIENCE), node)
+    )
+
+
+@pytest.mark.parametrize("others", ["silent", "cut off"])
+def test_a_retry_skips_the_rest_of_a_failed_zone(cluster, patient_surveys, monkeypatch, others):
+    attempts, power = [], threading.Event()
+
+    def fail(node):
+        def intercept(request):
+            if request.key:
+                attempts.append(node)
+            if node is live:
+                return reply(200, "{}") if request.target == "/readyz" else None
+            if node is not first and others == "cut off":
+                return refusal(503, "unavailable")
+            return power.wait(PATIENCE) and b""
+
+        return intercept
+
+    with contextlib.ExitStack() as stack:
+        first, *_, live = nodes = [stack.enter_context(Proxy(cluster.addresses)) for _ in range(5)]
+        stack.callback(power.set)
+        heap = stack.enter_context(dmalloc.connect([n.address for n in nodes], timeout=PATIENCE, attempt_timeout=0.5))
+        heap._transport.pool.preferred = heap._transport.pool.given[0]
+        if others == "cut off":
+            monkeypatch.setattr(dmalloc._survey, "_GRACE", PATIENCE)
+        for node in nodes:
+            node.intercept = fail(node)
+        heap.malloc(8)
+    assert attempts[:2] == [first, live]
+
+
+def test_a_watch_leaves_a_node_that_is_cut_off_behind_a_balancer(own_cluster):
+    cut_off, *others = own_cluster.addresses
+    with (
+        Proxy([cut_off]) as balancer,
+        dmalloc.connect(others, timeout=PATIENCE) as writer,
+        dmalloc.connect(balancer.address, timeout=PATIENCE) as heap,
+    ):
+        table = writer.create_table("t")
+        table["before"] = 0
+        watch = heap.table("t").watch()
+        events_until(watch, lambda e: e.kind == "ready")
+
+        # After each stream from a good node comes one from the bad node, so the watch must keep the one that it finds.
+        turns = itertools.cycle([others[0], cut_off])
+        balancer.intercept = lambda request: setattr(balancer, "nodes", [next(turns)])
+        own_cluster.do("partition 0|1,2")
+        table["after"] = 1
+        assert "before" not in [e.key for e in events_until(watch, lambda e: e.key == "after")]
+
+
+@pytest.mark.parametrize("retry_forever", [False, True])
+def test_a_watch_reports_a_total_outage_and_resumes(direct, proxied, proxy, name, monkeypatch, retry_forever):
+    monkeypatch.setattr(dmalloc.watches, "_OUTAGE", 0)
+    table, space = direct.create_table(name), direct.create_namespace(name + "n")
+    space.put("a", [{"n": 0}])
+    keys = proxied.table(name).watch(retry_forever=retry_forever)
+    documents = proxied.namespace(space.name).watch("a", retry_forever=retry_forever)
+    events_until(keys, lambda e: e.kind == "ready")
+    events_until(documents, lambda e: e.document and e.fresh)
+
+    proxy.intercept = lambda request: b""
+    proxy.cut()
+    for watch in (keys, documents):
+        eventually(lambda: (event := watch.poll(PATIENCE)).kind == "state" and not event.fresh)
+        watch._transport = watch._transport.with_timeout(0.1)
+        if retry_forever:
+            assert watch.poll(0.5) is None
+        else:
+            pytest.raises((dmalloc.Unavailable, dmalloc.Timeout), watch.poll, PATIENCE)
+        watch._transport = proxied._transport
+
+    table["k"] = 1
+    space.put("a", [{"n": 1}])
+    proxy.intercept = lambda request: None
+    for watch in (keys, documents):
+        event = watch.poll(PATIENCE)
+        assert (event.kind, event.fresh) == ("state", True)
+    events_until(keys, lambda e: e.key == "k")
+    events_until(documents, lambda e: e.document and e.document.entries[0]["n"] == 1)
 
 
 def test_a_resumed_watch_repeats_no_change(proxied, proxy, name):

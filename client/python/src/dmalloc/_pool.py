@@ -10,11 +10,13 @@ import ssl
 import time
 import weakref
 from collections import deque
+from collections.abc import Callable
 
 from . import _discovery, _fork
 from ._config import Endpoint
 from ._http import Connection
 from ._interrupts import Flag, Task, suppress
+from ._survey import Survey
 from .errors import Closed, from_json
 
 _MAX_IDLE = 16  # connections per node
@@ -22,6 +24,8 @@ _IDLE_TIME = 30.0  # a node closes an idle connection after 60 s
 _LEARN_INTERVAL = 5.0  # between requests for one node's list of nodes
 _EXPLORE_INTERVAL = 1.0
 _MAX_PROBES = 16  # at a time
+_BALANCER_PROBES = 4  # of a single address, where each connection may lead to another node
+_SURVEY_LIFETIME = 1.0
 
 
 class Pool:
@@ -52,6 +56,7 @@ class Pool:
         self._idle: dict[Endpoint, deque[tuple[Connection, float]]] = {}
         self._busy: set[weakref.ref[Connection]] = set()
         self._probes: tuple[float, list[Task]] = (-math.inf, [])  # when they began
+        self._survey: Survey | None = None
 
     def __reduce__(self) -> str:
         raise TypeError("cannot pickle a dmalloc heap or its objects; pass a name, and open it in the other process")
@@ -109,10 +114,31 @@ class Pool:
         with suppress(OSError, Closed):
             self.take(node, timeout, fresh=True).close()
 
-    def after(self, node: Endpoint) -> Endpoint:
-        """Return the next node in use, even if this one no longer is."""
+    def survey(self, suspect: Endpoint, is_ready: Callable[[Endpoint], bool]) -> Survey:
+        """Start a survey of the alternatives to a node, or join that of another thread."""
+        nodes = [node for node in self.given + self.candidates if node != suspect]
+        random.SystemRandom().shuffle(nodes)
+        del nodes[_MAX_PROBES:]
+        # The only address may be that of a load balancer. What the survey finds there is a connection, for one thread.
+        alone = self.endpoints == [suspect]
+        if alone:
+            nodes += [suspect] * _BALANCER_PROBES
+
+        survey = self._survey
+        recent = survey is not None and time.monotonic() - survey.began < _SURVEY_LIFETIME
+        if survey is None or not recent or survey.suspect != suspect or (alone and survey.answered.is_set()):
+            survey = self._survey = Survey(suspect, nodes, is_ready)
+            survey.start()
+        return survey
+
+    def successors(self, node: Endpoint) -> list[Endpoint]:
+        """Return the nodes in use in the order in which they follow a node, even if that one no longer is in use."""
         nodes = self.given + [other for other in self.candidates if other in self._reached or other == node]
-        return nodes[(nodes.index(node) + 1) % len(nodes) if node in nodes else 0]
+        first = nodes.index(node) + 1 if node in nodes else 0
+        return nodes[first:] + nodes[:first]
+
+    def after(self, node: Endpoint) -> Endpoint:
+        return self.successors(node)[0]
 
     def failed(self, endpoint: Endpoint) -> None:
         if self.preferred == endpoint:
@@ -169,12 +195,12 @@ class Pool:
                 connection.close()
         return None
 
-    def give_back(self, connection: Connection) -> None:
+    def give_back(self, connection: Connection, last_resort: bool = False) -> None:
         """Keep a connection whose exchange has ended normally. Any other connection is just closed."""
         self._busy.discard(weakref.ref(connection))
         idle = self._idle.setdefault(connection.endpoint, deque())
         if connection.reusable and len(idle) < _MAX_IDLE:
-            idle.append((connection, time.monotonic()))
+            (idle.appendleft if last_resort else idle.append)((connection, time.monotonic()))
         else:
             connection.close()
         if self._closed.is_set():

@@ -14,7 +14,7 @@ import re
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from typing import Any, TypeVar
 
 from . import _clock, _wire, errors
@@ -28,6 +28,7 @@ _T = TypeVar("_T")
 
 _MAX_ATTEMPT = 30.0  # the largest ?timeout= that all routes accept
 _EXPLORE_WAIT = 0.1  # how long a retry waits for probes, which may never get an answer
+_SURVEY_WAIT = 1.5  # the same after an attempt has timed out, when a retry at the wrong node would take longer
 _GENERATION = "Heap-Generation"
 _ENCLOSING_FENCE: contextvars.ContextVar[dict[str, str] | None] = contextvars.ContextVar("fence", default=None)
 _RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
@@ -144,6 +145,10 @@ class Transport:
     def with_timeout(self, timeout: float) -> Transport:
         return dataclasses.replace(self, timeout=timeout)
 
+    def urgent(self, timeout: float) -> Transport:
+        """Return a transport that leaves time for a retry even with one address, which may be a load balancer's."""
+        return dataclasses.replace(self, timeout=timeout, attempt_timeout=min(self.attempt_timeout, timeout / 3))
+
     def unguarded(self) -> Transport:
         """Return a transport that also works while the thread is in a transaction."""
         return dataclasses.replace(self, thread=_ThreadState())
@@ -257,7 +262,8 @@ class Transport:
                 if in_doubt and error.code in _INCONCLUSIVE:
                     raise _unknown(what, str(error)) from error
                 raise error
-            if not only:
+            timed_out = time.monotonic() - started >= 0.75 * limit
+            if not only and not timed_out:
                 patience = limit if _wrong_peer(error) else _EXPLORE_WAIT  # such a peer gets no retry
                 self.pool.explore(self.attempt_timeout, min(patience, deadline - time.monotonic()), cancel)
             self.pool.failed(node)
@@ -267,17 +273,51 @@ class Transport:
             if outage is not None and (error.status or failures.keys() >= set(nodes)):
                 outage(failures[node])
             attempts += 1
-            if time.monotonic() - started >= 0.75 * limit:  # the cluster may be slow rather than broken
-                limit *= 2
             rejected = all(other in failures and _wrong_peer(failures[other]) for other in nodes)
             if rejected or in_doubt and repeat is Repeat.NEVER:
                 break
             if attempts % len(nodes) == 0:
                 self.pool.sleep(min(backoff(attempts // len(nodes) - 1), deadline - time.monotonic()), cancel)
+            better = None
+            if timed_out and not only and time.monotonic() < deadline:
+                better = self._find_alive(node, failures, min(limit / 2, deadline - time.monotonic()), cancel)
+                if better is None and outage is not None:
+                    outage(failures[node])
             if time.monotonic() >= deadline:
                 break
-            node = only or self.pool.after(node)
+            node = only or better or self.pool.after(node)
+            if timed_out:  # the cluster may be slow rather than broken
+                limit *= 2
         raise _exhausted(what, failures, time.monotonic() - begin, in_doubt) from error
+
+    def _find_alive(
+        self, suspect: Endpoint, tried: Container[Endpoint], wait: float, cancel: Flag | None
+    ) -> Endpoint | None:
+        """Switch to the best alternative to a node that has let an attempt time out. Return None if none answers."""
+        survey = self.pool.survey(suspect, self._is_ready)
+        survey.wait(min(wait, _SURVEY_WAIT), cancel)
+
+        alive = [node for node in self.pool.successors(suspect) if node in survey.ready and node != suspect]
+        if not alive:
+            return None
+        self.pool.preferred = best = max(alive, key=lambda node: (node not in tried, survey.ready[node]))
+        return best
+
+    def _is_ready(self, node: Endpoint) -> bool:
+        """Ask a node whether it reaches its peers, and keep the connection. Raise an error if it does not answer."""
+        connection = self.pool.take(node, self.attempt_timeout, fresh=True)
+        try:
+            connection.silence, connection.deadline = self.attempt_timeout, time.monotonic() + self.attempt_timeout
+            status, _ = connection.exchange("GET", "/readyz", self._headers(None), b"")
+            connection.read_all()
+            if status == OTHER_CLUSTER:
+                raise ConnectionError("another cluster answers at this address")
+        except BaseException:
+            connection.close()
+            raise
+        ready = status == 200
+        self.pool.give_back(connection, last_resort=not ready)
+        return ready
 
     def _is_alive(self, node: Endpoint, cancel: Flag | None) -> bool:
         try:

@@ -51,7 +51,8 @@ def connect(
     ca, cert, key:    the same files individually.
     ssl_context:      replaces all of those.
     timeout:          the seconds for each request, including its retries.
-    attempt_timeout:  the seconds that a node may be silent before the next one is tried. It doubles each time.
+    attempt_timeout:  the seconds that a node may be silent before the next one is tried. That is one which
+                      answers a probe, if any does, and it gets twice as long.
     """
     files = any((certs, ca, cert, key))
     if files and ssl_context:
@@ -295,9 +296,9 @@ class Heap:
         rows = self._transport.json("GET", "/v1/namespaces")["namespaces"]
         return {row["name"]: NamespaceInfo(row["name"], row["pager"], row.get("options") or {}) for row in rows}
 
-    def watch_documents(self, *names: str, sync: bool = False) -> DocumentWatch:
+    def watch_documents(self, *names: str, sync: bool = False, retry_forever: bool = False) -> DocumentWatch:
         """Like `Namespace.watch`, for names of the form NAMESPACE/ID."""
-        return DocumentWatch(self._transport, names, sync)
+        return DocumentWatch(self._transport, names, sync, retry_forever)
 
     # Arrays
 

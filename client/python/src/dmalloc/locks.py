@@ -241,7 +241,7 @@ class Lock:
                 hold.ended.wait(min(_RENEW * self.ttl - age, _CLOCK_CHECK))
                 continue
             try:
-                self._renew(hold, self._transport.with_timeout(_TRUST * self.ttl - age))
+                self._renew(hold, self._transport.urgent(_TRUST * self.ttl - age))
             except TooOld:  # it concerns only that request
                 hold.ended.wait(backoff(0))
             except Error as error:

@@ -47,10 +47,10 @@ class DocumentEvent:
 class DocumentWatch(Watch[DocumentEvent]):
     """Keeps a copy of each document, so that a reconnection transfers only those that have changed."""
 
-    def __init__(self, transport: Transport, names: Iterable[str], sync: bool) -> None:
+    def __init__(self, transport: Transport, names: Iterable[str], sync: bool, retry_forever: bool) -> None:
         self._copies: dict[str, Document | None] = dict.fromkeys(names)
         self._sync = sync
-        super().__init__(transport)
+        super().__init__(transport, None, retry_forever)
 
     def _request(self) -> dict[str, Any]:
         seen = [[name, known.hash, str(known.rev)] if known else name for name, known in self._copies.items()]
@@ -144,9 +144,12 @@ class Namespace:
             link = document.next
             yield document
 
-    def watch(self, *ids: str, sync: bool = False) -> DocumentWatch:
-        """Watch documents, which need not exist yet. With `sync`, no state is delivered that may be stale."""
-        return DocumentWatch(self._transport, [f"{self.name}/{id}" for id in ids], sync)
+    def watch(self, *ids: str, sync: bool = False, retry_forever: bool = False) -> DocumentWatch:
+        """Watch documents, which need not exist yet. With `sync`, no state is delivered that may be stale.
+
+        With `retry_forever`, an outage that outlasts the heap's timeout raises no error.
+        """
+        return DocumentWatch(self._transport, [f"{self.name}/{id}" for id in ids], sync, retry_forever)
 
     def drop(self) -> None:
         """Delete the namespace and all its documents."""

@@ -58,10 +58,10 @@ class TableEvent:
 class TableWatch(Watch[TableEvent]):
     """Delivers the current keys, and then their changes."""
 
-    def __init__(self, table: Table, query: dict[str, object], resume: str | None) -> None:
+    def __init__(self, table: Table, query: dict[str, object], resume: str | None, retry_forever: bool) -> None:
         self._table = table
         self._query = query
-        super().__init__(table._transport, resume)
+        super().__init__(table._transport, resume, retry_forever)
 
     @property
     def position(self) -> str | None:
@@ -231,10 +231,16 @@ class Table(MutableMapping[Any, Any]):
         body = {"prefix": self._schema.encode_prefix(prefix) or ""}
         return int(self._transport.json("POST", self._path + "/remove", body, long=True)["removed"])
 
-    def watch(self, prefix: Any = None, *, key: Any = None, resume: str | None = None) -> TableWatch:
-        """Watch the table, a prefix or one key. `resume` is the `position` of an earlier watch of the same keys."""
+    def watch(
+        self, prefix: Any = None, *, key: Any = None, resume: str | None = None, retry_forever: bool = False
+    ) -> TableWatch:
+        """Watch the table, a prefix or one key. `resume` is the `position` of an earlier watch of the same keys.
+
+        With `retry_forever`, an outage that outlasts the heap's timeout raises no error.
+        """
         single = None if key is None else self._schema.encode_key(key)
-        return TableWatch(self, {"watch": True, "prefix": self._schema.encode_prefix(prefix), "key": single}, resume)
+        query: dict[str, object] = {"watch": True, "prefix": self._schema.encode_prefix(prefix), "key": single}
+        return TableWatch(self, query, resume, retry_forever)
 
     def drop(self) -> None:
         """Delete the table and all its keys."""

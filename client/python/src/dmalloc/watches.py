@@ -9,33 +9,43 @@ import math
 import threading
 import time
 from collections import deque
+from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
 from . import _fork, _sse, _wire, errors
 from ._config import Endpoint
 from ._http import Connection
 from ._interrupts import Flag, Task, pass_interrupt, suppress, try_finally
-from ._transport import Repeat, Transport, backoff
+from ._transport import Repeat, Transport, backoff, is_outage
 
 _E = TypeVar("_E")
 _W = TypeVar("_W", bound="Watch[Any]")
 
 _SILENCE = 15.0  # a node sends a comment every 10 s
 _PROBE = 4.0  # a node reports within 3 s that it cannot reach the data
+_OUTAGE = 3.0  # a watch that has had no node for this long reports it, as a node does that cannot reach the data
+_MAX_PROBED = 1 << 20  # bytes; a node that sends as much reaches the data
 _MAX_SINCE_ID = 10_000
 _FRESH = _sse.Event("state", '{"fresh":true}', None)
+
+
+class _Outage(Exception):
+    """Ends an attempt to reconnect, so that the caller hears of the outage before the timeout."""
 
 
 class _Stream:
     """The events from one connection."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: Connection, progress: int) -> None:
         connection.deadline = math.inf
         self.connection = connection
-        self.pending: deque[_sse.Event] = deque()  # at most the events of one read from the socket
+        self.pending: deque[_sse.Event] = deque()  # at most the events of one read from the socket, or of a probe
+        self.progress = progress  # of the watch, when it asked for this stream
+        self.received = 0  # bytes
         self.opened = self._heard = time.monotonic()
         self.broken = False
         self.stop_search = Flag()
+        self.successors: list[_Stream] = []  # what the search has found; it belongs to the thread that pops it
         self._parser = _sse.Parser()
 
     def receive(self, deadline: float) -> bool:
@@ -44,6 +54,7 @@ class _Stream:
         try:
             if chunk := self.connection.read_some():
                 self._heard = time.monotonic()
+                self.received += len(chunk)
                 self.pending.extend(self._parser.feed(chunk))
                 return True
         except OSError as error:  # reconnecting reports it if it lasts
@@ -53,26 +64,37 @@ class _Stream:
         self.broken = True
         return False
 
+    def take_successor(self) -> _Stream | None:
+        with suppress(IndexError):
+            return self.successors.pop()
+        return None
+
     def close(self) -> None:
         self.broken = True
         self.stop_search.set()
         self.connection.close()
+        if successor := self.take_successor():
+            successor.close()
 
 
 class Watch(abc.ABC, Generic[_E]):
     """An iterator over events, which continues at another node if its node fails or is cut off.
 
-    It reads only when asked, so it has no growing queue. Any thread may close it. If no node accepts it within the
-    heap's timeout, it raises the error but keeps its position, and the next call tries again.
+    It reads only when asked, so it has no growing queue. Any thread may close it. It reports an outage with a
+    "state" event. If no node then accepts it within the heap's timeout, it raises the error but keeps its position, and
+    the next call tries again. With `retry_forever`, it tries again by itself.
     """
 
-    def __init__(self, transport: Transport, last_id: str | None = None) -> None:
+    def __init__(self, transport: Transport, last_id: str | None, retry_forever: bool) -> None:
         self._transport = transport
+        self._retry_forever = retry_forever
+        self._progress = 0  # counts the events that have changed where a new stream must begin
         self._last_id = last_id
         self._since_id: dict[str, int] = {}  # the version of each key delivered since, which a new stream would repeat
         self._fresh = True  # as the caller was last told
         self._closed = Flag()
         self._failures = 0
+        self._lost: float | None = None  # when the watch lost its node, until it has another
         self._after_fork()
         _fork.register(self)
         self._connect()
@@ -127,7 +149,9 @@ class Watch(abc.ABC, Generic[_E]):
             elif not progress and time.monotonic() >= deadline:
                 return None
             elif stream is None:
-                self._connect()
+                if (event := self._reconnect()) is not None:
+                    return event
+                progress = self._stream is not None
             else:
                 progress = stream.receive(deadline)
                 if progress and not stream.broken:  # the program may send no other requests
@@ -145,9 +169,9 @@ class Watch(abc.ABC, Generic[_E]):
         event = None if data is None else self._convert(raw.kind, data)
         if data is not None and raw.kind == "state":
             stream.stop_search.set()
-            if not data["fresh"] and self._transport.pool.size > 1:
+            if not data["fresh"]:
                 stream.stop_search = stop = Flag()
-                Task("dmalloc-watch", lambda: self._search(stream.connection, stop)).start()
+                Task("dmalloc-watch", lambda: self._search(stream, stop)).start()
             self._fresh = data["fresh"]
         if data is not None and "key" in data:
             version = data["version"] if raw.kind == "put" else 0
@@ -155,68 +179,120 @@ class Watch(abc.ABC, Generic[_E]):
                 event = None
             elif raw.id is None and len(self._since_id) < _MAX_SINCE_ID or data["key"] in self._since_id:
                 self._since_id[data["key"]] = version
+        moved = raw.id not in (None, self._last_id)
         if raw.id is not None:
             self._since_id, self._last_id = {}, raw.id
+        if moved or (data is not None and raw.kind != "state"):
+            self._progress += 1  # last, so that a search that has seen half of this event counts as outdated
         return event
 
-    def _search(self, current: Connection, stop: Flag) -> None:
-        """Look for a node that reaches the data, and break the current connection if there is one.
+    def _search(self, current: _Stream, stop: Flag) -> None:
+        """Look for a stream that reaches the data. If there is one, make it the successor, and break the current one.
 
-        Until then the watch stays: in an outage of the whole cluster, another node may not accept or resume it.
+        Until then the watch stays: in an outage of the whole cluster, another node may not accept or resume it. The
+        current address is tried too, because behind a load balancer a new connection leads to another node.
         """
         pool = self._transport.pool
+        address = current.connection.endpoint
+        pool.failed(address)  # its idle connections lead to the same node
         with suppress(errors.Closed):
             for rounds in itertools.count():
                 pool.explore(self._transport.attempt_timeout, _PROBE, stop)
                 if stop.is_set():
                     return
                 pool.check_open()
-                for node in pool.endpoints:
-                    if node != current.endpoint and self._probe(node, stop):
+                for node in pool.successors(address):
+                    if found := self._probe(node, stop):
                         pool.preferred = node
-                        current.interrupt()
+                        current.successors.append(found)
+                        current.connection.interrupt()
+                        if stop.is_set() and (unused := current.take_successor()):
+                            unused.close()
                         return
                 pool.sleep(8 * backoff(rounds, first=0.125), stop)
 
-    def _probe(self, node: Endpoint, stop: Flag) -> bool:
-        """Report whether the same watch is fresh at a node."""
+    def _probe(self, node: Endpoint, stop: Flag) -> _Stream | None:
+        """Open the same watch at a node, and return its unread stream if that is fresh."""
         try:
-            stream = self._open(self._transport.with_timeout(self._transport.attempt_timeout), stop, node)
+            stream = self._open(self._transport.with_timeout(self._transport.attempt_timeout), stop, only=node)
         except errors.Closed:
             raise
         except errors.Error:
-            return False
-        kind = ""
-        while kind not in ("ready", "state", "error") and not stream.broken and not stop.is_set():
-            if stream.pending:
-                kind = stream.pending.popleft().kind
-            elif time.monotonic() < stream.opened + _PROBE:
-                stream.receive(stream.opened + _PROBE)
-            else:
-                kind = "ready"  # documents have no such event, and a large table takes longer
-        stream.close()
-        return kind == "ready" and not stop.is_set()
+            return None
 
-    def _open(self, transport: Transport, cancel: Flag, only: Endpoint | None = None) -> _Stream:
+        # Documents have no "ready" event, and a large table takes longer, so no complaint in time counts too.
+        end = stream.opened + _PROBE
+        verdict = None
+        while verdict is None and not stream.broken and not stop.is_set():
+            stream.receive(end)
+            verdict = next((e.kind for e in stream.pending if e.kind in ("ready", "state", "error")), None)
+            if verdict is None and (time.monotonic() >= end or stream.received > _MAX_PROBED):
+                verdict = "ready"
+        if verdict == "ready" and not stream.broken and not stop.is_set():
+            return stream
+        stream.close()
+        return None
+
+    def _open(
+        self,
+        transport: Transport,
+        cancel: Flag,
+        only: Endpoint | None = None,
+        outage: Callable[[errors.Error], None] | None = None,
+    ) -> _Stream:
+        progress = self._progress
         headers = {"Last-Event-ID": self._last_id} if self._last_id else None
         connection = transport.request(
-            **self._request(), headers=headers, repeat=Repeat.SAFE, stream=True, cancel=cancel, only=only
+            **self._request(), headers=headers, repeat=Repeat.SAFE, stream=True, cancel=cancel, only=only, outage=outage
         ).connection
         assert connection is not None
-        return _Stream(connection)
+        return _Stream(connection, progress)
 
-    def _connect(self) -> None:
+    def _connect(self, outage: Callable[[errors.Error], None] | None = None) -> None:
         if self._failures:
             self._closed.wait(backoff(self._failures - 1))
-        stream = self._open(self._transport, self._closed)
+        self._use(self._open(self._transport, self._closed, outage=outage))
+
+    def _reconnect(self) -> _E | None:
+        """Connect again. Return the event that reports an outage, if the caller must hear of one first."""
+        lost = self._lost = self._lost or time.monotonic()
+
+        def report(error: errors.Error) -> None:
+            if self._fresh and time.monotonic() - lost >= _OUTAGE:
+                raise _Outage
+
+        try:
+            self._connect(report)
+        except _Outage:
+            pass
+        except errors.Error as error:
+            pass_interrupt(error)
+            if not self._retry_forever or not is_outage(error):
+                raise
+        if self._stream is not None or not self._fresh:
+            return None
+        event = self._convert("state", {"fresh": False})
+        self._fresh = False
+        return event
+
+    def _use(self, stream: _Stream) -> None:
         if not self._fresh:  # a new stream reports only that it is not fresh
-            stream.pending.append(_FRESH)
+            stream.pending.appendleft(_FRESH)
+        self._lost = None
         self._stream = stream
 
     def _leave_node(self, stream: _Stream) -> None:
         self._failures = self._failures + 1 if time.monotonic() - stream.opened < _SILENCE else 0
         self._transport.pool.failed(stream.connection.endpoint)
+        successor = stream.take_successor()
         self._disconnect()
+        if successor is None:
+            return
+        # A new connection may lead to the old node again, but an outdated stream would repeat events or go back.
+        if successor.progress == self._progress:
+            self._use(successor)
+        else:
+            successor.close()
 
     def _disconnect(self) -> None:
         stream, self._stream = self._stream, None
