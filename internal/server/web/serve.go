@@ -193,6 +193,10 @@ func (s *Server) fail(a *response, err error) {
 	if f.Status == http.StatusServiceUnavailable {
 		a.Header().Set("Retry-After", "1")
 	}
+	if mayBeCutOff(err, f) {
+		// Behind a load balancer, a retry reaches another node only on a new connection, and a page cannot ask its browser for one.
+		a.Header().Set("Connection", "close")
+	}
 
 	var body struct {
 		Error struct {
@@ -210,6 +214,13 @@ func (s *Server) fail(a *response, err error) {
 		out = partial.addTo(message.JSON(body))
 	}
 	_ = writeJSON(a, f.Status, out) // the client is not reading, so there is nobody to report to
+}
+
+// mayBeCutOff reports whether a request has failed as it does on a node that does not reach the others. f is the classified err.
+func mayBeCutOff(err error, f *StatusError) bool {
+	_, ownRefusal := errors.AsType[*StatusError](err) // the request has not waited for the cluster
+	unserved := f.Code == message.Unavailable.String() || f.Code == message.Timeout.String()
+	return unserved && !ownRefusal
 }
 
 // classify returns the status, the code and the message for an error.

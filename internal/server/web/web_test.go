@@ -158,6 +158,10 @@ func TestErrorsOfTheHeap(t *testing.T) {
 		if (w.Code == 503) != (w.Header().Get("Retry-After") != "") {
 			t.Errorf("%v: Retry-After %q", row.err, w.Header().Get("Retry-After"))
 		}
+		closes := w.Header().Get("Connection") == "close"
+		if want := code == "unavailable" || code == "timeout"; closes != want {
+			t.Errorf("%v: the response closes the connection: %v, want %v", row.err, closes, want)
+		}
 	}
 }
 

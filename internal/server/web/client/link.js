@@ -12,7 +12,9 @@ import { Keeper } from "./keeper.js";
 const silence = 25_000; // milliseconds after which a stream is dead: it says something every 10 s
 const patience = 10_000; // for an answer
 const longestPause = 10_000; // between two tries
-const cutOff = 30_000; // after which a node is tried again that did not reach the others
+const cutOff = 30_000; // for which an address is not left at once again, after its node did not reach the others
+const verdict = 4_000; // within which a new stream says that its node does not reach the others
+const slowestLink = 8; // bytes in a millisecond; a request gets the time that its body takes at this rate, besides `patience`
 
 /** A text that nobody else draws. */
 export function draw() {
@@ -60,6 +62,12 @@ export class Link {
   #known = { cluster: "", origins: [] };
   /** Ends the stream, or the pause before the next one. */
   #turn = new AbortController();
+  /** Ends the edits that are on their way to a node that has failed. */
+  #visit = new AbortController();
+  /** Whether the last stream was left while it was stale, with no reason to expect more of the next one. */
+  #doubt = false;
+  /** Acts on the state of the stream if that lasts. @type {ReturnType<typeof setTimeout> | undefined} */
+  #stateTimer;
   /** Ends this tab's time as the one that leads, or its wait for that. */
   #term = new AbortController();
   /** @type {BroadcastChannel | undefined} */
@@ -136,12 +144,20 @@ export class Link {
         if (!turn.signal.aborted) {
           const { final, scoped = false, message } = /** @type {Refusal} */ (error); // other errors have neither flag
           this.say(scoped, final && !scoped ? message : "");
-          this.nodes.push(/** @type {string} */ (this.nodes.shift()));
+          this.leaveNode();
           const round = ++failures - this.nodes.length;
           await this.pause(Math.random() * (round < 0 ? 100 : Math.min(longestPause, 500 * 2 ** round)));
         }
       }
     }
+  }
+
+  /** Moves on to the next address. A load balancer may be the only one, and then a new connection leads to another node. */
+  leaveNode() {
+    this.nodes.push(/** @type {string} */ (this.nodes.shift()));
+    this.#connected = false;
+    this.#visit.abort();
+    this.#visit = new AbortController();
   }
 
   /** @param {number} ms */
@@ -176,7 +192,9 @@ export class Link {
         throw new Error("the address is used by another cluster");
       }
       this.memory({ cluster, origins });
-      this.nodes = [...new Set([this.nodes[0], ...origins, ...this.given])];
+      // The order stays, so that every node gets its turn even if several in a row answer but do not work.
+      const current = [this.nodes[0], ...origins, ...this.given];
+      this.nodes = [...new Set([...this.nodes.filter((node) => current.includes(node)), ...current])];
       const documents = [];
       this.#whole.clear();
       for (const name of this.#watched) {
@@ -190,7 +208,11 @@ export class Link {
       const body = await this.watch(documents, signal);
       const reader = /** @type {ReadableStream<Uint8Array>} */ (body).getReader();
       this.#connected = true;
-      this.say(true);
+      if (this.#doubt) { // during an outage, each new stream would otherwise show the page as online for a moment
+        this.#stateTimer = setTimeout(() => this.hearState(true), verdict);
+      } else {
+        this.say(true);
+      }
       begun();
       this.#watched.forEach((name) => this.send(name));
       for (const parser = new EventParser(); ; ) {
@@ -207,6 +229,8 @@ export class Link {
       }
     } finally {
       clearTimeout(timer);
+      clearTimeout(this.#stateTimer);
+      quiet.abort(); // closes the stream's connection
     }
   }
 
@@ -275,13 +299,7 @@ export class Link {
    */
   async hear(kind, text) {
     if (kind === "state") {
-      const data = JSON.parse(text);
-      const [node] = this.nodes;
-      if (!data.fresh && this.nodes.length > 1 && Date.now() - (this.#left.get(node) ?? 0) > cutOff) {
-        this.#left.set(node, Date.now());
-        throw new Error("the node cannot reach the others");
-      }
-      this.say(data.fresh);
+      this.hearState(JSON.parse(text).fresh);
       return;
     }
     try {
@@ -298,6 +316,30 @@ export class Link {
         this.barred[JSON.parse(quoted)] = `cannot read an update of this document: ${error}`;
       }
     }
+  }
+
+  /**
+   * Takes note of whether the stream's node reaches the data. If it does not, the link tries another stream: at once, which this
+   * throws for, or after a while if it has been here recently, as it has during an outage of the whole cluster.
+   * @param {boolean} fresh
+   */
+  hearState(fresh) {
+    clearTimeout(this.#stateTimer);
+    const [node] = this.nodes;
+    if (fresh) {
+      this.#doubt = false;
+    } else if (Date.now() - (this.#left.get(node) ?? 0) > cutOff) {
+      this.#left.set(node, Date.now());
+      this.#doubt ||= this.nodes.length === 1;
+      throw new Error("the node cannot reach the others");
+    } else {
+      this.#doubt = true;
+      this.#stateTimer = setTimeout(() => {
+        this.leaveNode();
+        this.#turn.abort();
+      }, Math.random() * longestPause);
+    }
+    this.say(fresh);
   }
 
   /**
@@ -411,14 +453,18 @@ export class Link {
         break;
       }
       const { id, rev, changes } = sent;
+      const visit = this.#visit.signal;
       try {
         const answer = await (await this.ask("PATCH", documentPath(name), { rev, changes, changes_id: id })).json();
         if (!unsaved(await this.update(name, (copy) => answered(copy, id, answer, Date.now()))).length) {
           break;
         }
       } catch (error) {
+        if (visit.aborted) { // the link has moved on already
+          continue;
+        }
         if (!(error instanceof Refusal)) { // the next node may know whether it was done
-          this.nodes.push(/** @type {string} */ (this.nodes.shift()));
+          this.leaveNode();
           this.#turn.abort();
           break;
         }
@@ -440,11 +486,14 @@ export class Link {
    * @param {object} [body]
    * @param {AbortSignal} [signal]
    */
-  async ask(method, path, body, signal = AbortSignal.timeout(patience)) {
+  async ask(method, path, body, signal) {
+    const bytes = body && new TextEncoder().encode(JSON.stringify(body));
+    // A page cannot see how much of a body has been sent.
+    signal ??= AbortSignal.any([this.#visit.signal, AbortSignal.timeout(patience + Math.ceil((bytes?.length ?? 0) / slowestLink))]);
     const answer = await fetch(`${this.nodes[0]}/${path}`, {
       method,
       headers: { ...(this.token && { Authorization: `Bearer ${this.token}` }), ...(body && { "Content-Type": "application/json" }) },
-      body: body && JSON.stringify(body),
+      body: bytes,
       signal,
       cache: "no-store",
     });

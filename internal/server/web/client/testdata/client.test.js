@@ -103,10 +103,29 @@ test("a node dies: the page goes on at the next one, and an edit whose answer wa
 
 test("a node is cut off from the others: the page goes on at the next one", async () => {
   const c = await cluster(3);
-  c.cut = 0;
+  c.cut = (node) => node === 0;
   const list = await open("todo/a", { nodes: c.urls });
   list.add({ text: "one" });
   await until(list, () => list.state === "saved" && c.shelf.get("todo/a")?.entries.length === 1);
+});
+
+test("a zone is cut off from the others: the page does not go back and forth between its nodes", async () => {
+  const c = await cluster(3);
+  c.cut = (node) => node < 2;
+  c.edit("todo/a", ["+", 0, { _id: "x", _sig: "x", text: "one" }]);
+  const list = await open("todo/a", { nodes: [c.urls[0]] });
+  await until(list, () => list.state === "saved" && texts(list) === "one");
+});
+
+test("behind a load balancer, the page opens streams until one leads to a node that is not cut off", async () => {
+  const c = await cluster();
+  let streams = 0;
+  c.cut = (_, path) => path === "/v1/watch" && ++streams <= 2;
+  c.edit("todo/a", ["+", 0, { _id: "x", _sig: "x", text: "one" }]);
+  const list = await open("todo/a", { nodes: c.urls });
+  await until(list, () => list.state === "offline");
+  await until(list, () => list.state !== "offline");
+  assert.deepEqual([streams, texts(list)], [3, "one"], "the page is offline until it has a stream that works");
 });
 
 test("V20: the leader of a live document dies, and edits that are lost with it are made again", async () => {

@@ -135,8 +135,8 @@ export class Cluster {
   lose = 0;
   /** @type {{status: number, code: string, message: string} | null} */
   refuse = null;
-  /** The node that does not reach the others. @type {number | null} */
-  cut = null;
+  /** Whether a node does not reach the others. It is asked once for each request. @type {(node: number, path: string) => boolean} */
+  cut = () => false;
   /** The scope of each limited token: "NAMESPACE" or "NAMESPACE:read". @type {Record<string, string>} */
   scopes = {};
   /** "TOKEN DOCUMENT METHOD" for each document that a request named. @type {string[]} */
@@ -209,15 +209,16 @@ export class Cluster {
     this.used.push(...names.map((name) => `${token} ${name} ${q.method}`));
     const scope = this.scopes[token];
     const denied = scope && names.map((name) => name.split("/")[0]).find((ns) => scope !== ns && (q.method === "PATCH" || scope !== `${ns}:read`));
+    const cut = this.cut(node, path);
     if (denied) {
       say(403, { error: { code: "forbidden", message: `this token has no scope for "${denied}"` } });
     } else if (path === "/v1/origins") {
       say(200, { cluster: this.id, origins: this.urls });
     } else if (path === "/v1/watch" && body.documents.some((/** @type {string[]} */ [name]) => name.startsWith("missing/"))) {
       say(404, { error: { code: "missing", message: 'there is no namespace "missing"' } });
-    } else if (node === this.cut && path === "/v1/watch") {
+    } else if (cut && path === "/v1/watch") {
       a.writeHead(200, { "Content-Type": "text/event-stream" }).write('event: state\ndata: {"fresh":false,"since_ms":3000}\n\n');
-    } else if (node === this.cut) {
+    } else if (cut) {
       say(503, { error: { code: "unavailable", message: "no majority answers" } });
     } else if (path === "/v1/watch") {
       this.watch(body.documents, a);
