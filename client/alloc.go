@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/command/hold"
 	"dmalloc/internal/command/multistep"
+	"dmalloc/internal/command/scatter"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -20,7 +21,7 @@ import (
 
 // Malloc allocates size bytes, all of them zero. The other methods take the address in its result.
 //
-// Companies with the same owners are filled one after another, unless the cluster was created with --companies. Otherwise the one
+// Companies on the same hosts are filled one after another, unless the cluster was created with --companies. Otherwise the one
 // with the most free space comes first. An allocation that fits in no company, or would nearly fill one, spans several, but still
 // has one contiguous address range. InvalidArgument means that size is 0. OutOfMemory means that all companies together lack the
 // space; its text reports how much is free, and where.
@@ -106,7 +107,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		var alarm error // the first refusal that a nearly full disk has caused
 		var held error  // the refusal of a company that is under `raft hold`
 		for {
-			c, ok := h.chooseCompany(size, tried)
+			c, ok := h.chooseCompany(scatter.Grouping(ctx), size, tried)
 			// A shared memory region, whose context has unspreadKey, goes to the emptiest company instead, because each company
 			// allows only a limited number of regions.
 			if ctx.Value(unspreadKey{}) != nil {
@@ -150,7 +151,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		if err := h.refreshFreeSpace(ctx); err != nil {
 			return message.Allocation{}, err
 		}
-		_, fitsInOne := h.chooseCompany(size, nil)
+		_, fitsInOne := h.chooseCompany(scatter.Grouping(ctx), size, nil)
 		if fitsInOne && try < maxRefreshedTries {
 			continue
 		}

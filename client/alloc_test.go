@@ -3,6 +3,7 @@ package client
 import (
 	"testing"
 
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/message"
 )
 
@@ -20,7 +21,7 @@ func TestKeyedRequestsIgnoreCapacities(t *testing.T) {
 	k := h.Idempotent(message.ClientID{1})
 	tried := map[message.CompanyID]bool{}
 	for want := message.CompanyID(1); int(want) < len(d.Companies); want++ {
-		if got, ok := k.chooseCompany(100<<20, tried); !ok || got != want {
+		if got, ok := k.chooseCompany(packing.ByHosts, 100<<20, tried); !ok || got != want {
 			t.Fatalf("company %s comes first, want %s", got, want)
 		}
 		tried[want] = true

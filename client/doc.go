@@ -240,7 +240,7 @@
 //	home company     the company that has the first block of an allocation, or that coordinates a two-phase commit.
 //	                 The other companies are the participants.
 //	item, part       an item is one check or change of a transaction; a part is all its items for one company
-//	packed           of a cluster: companies with the same owners are filled one after another
+//	packed           of a cluster: companies on the same hosts are filled one after another
 //	run              a range of small blocks that a node has preallocated, and hands out without asking the company
 //	tag              the number that ties a name to one allocation (attempt.go uses the word for the number of an attempt)
 //	absorb           a lease holder absorbs a write when it only caches the bytes, and writes them back later

@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/client/batches"
 	"dmalloc/client/tables"
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )
@@ -36,7 +37,7 @@ func (c caller) WriteAt(ctx context.Context, p []byte, a message.Addr) error {
 }
 
 func (c caller) Roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
-	return c.h.chooseCompany(size, except)
+	return c.h.chooseCompany(packing.ByHosts, size, except)
 }
 
 // Allocate sends a batch of allocations to a company. size is the sum of their sizes.

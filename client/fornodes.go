@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -250,7 +251,7 @@ func (f ForNodes) ReleaseParts(
 // Roomiest returns the company in which to allocate next, or false if none seems to have size bytes. A node uses it to choose
 // where to preallocate blocks.
 func (f ForNodes) Roomiest(size uint64) (message.CompanyID, bool) {
-	return f.h.chooseCompany(size, nil)
+	return f.h.chooseCompany(packing.ByHosts, size, nil)
 }
 
 // SetFreeSpace sets this client's estimate of a company's free space, on which Roomiest bases its choice.

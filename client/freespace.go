@@ -15,10 +15,10 @@ import (
 // This file reads and updates those estimates under h.mu. Package packing has the rules for the choice.
 
 // chooseCompany returns the company in which to allocate size bytes, or false if none seems to have the space.
-func (h *Heap) chooseCompany(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
+func (h *Heap) chooseCompany(g packing.Grouping, size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.freeSpace.Choose(size, except, time.Now())
+	return h.freeSpace.Choose(g, size, except, time.Now())
 }
 
 // emptiestCompany is like chooseCompany, but prefers the company with the most free space even in a packed cluster.

@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/command/multistep"
+	"dmalloc/internal/command/scatter"
 	"dmalloc/message"
 )
 
@@ -103,7 +104,7 @@ func lacksSpace(a *message.Message) bool {
 // referral returns the value of Message.Blocks that asks c to refer a request to a better company, or nil if there is no better
 // one. A cluster with an older data format ignores the field, so the client need not check the format.
 func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) []message.Block {
-	to, ok := h.chooseCompany(size, nil) // ok is false if no company seems to have the space
+	to, ok := h.chooseCompany(scatter.Grouping(ctx), size, nil) // ok is false if no company seems to have the space
 	if to == c {
 		return nil
 	}
@@ -112,7 +113,7 @@ func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) [
 	defer cancel()
 	if !ok && c == 1 { // company 1 is asked first, so a request that tries all companies refreshes the estimates only once
 		if err := h.refreshFreeSpace(ctx); err == nil {
-			to, ok = h.chooseCompany(size, nil)
+			to, ok = h.chooseCompany(scatter.Grouping(ctx), size, nil)
 		}
 	}
 	if !ok || to == c {

@@ -17,6 +17,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
+	"dmalloc/internal/command/scatter"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -558,7 +559,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 
 	var alarm error // the first refusal that a nearly full disk has caused
 	for tried := map[message.CompanyID]bool{}; ; {
-		c, ok := tx.h.chooseCompany(size, tried)
+		c, ok := tx.h.chooseCompany(scatter.Grouping(ctx), size, tried)
 		// The estimates may be out of date, so ask the other companies too, unless the size exceeds any company's address range.
 		if !ok && !tx.h.seqs.Keyed && size <= message.WindowSize {
 			c, ok = tx.h.emptiestCompany(0, tried) // size 0 accepts a company whatever its estimated free space

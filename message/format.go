@@ -74,4 +74,5 @@ const (
 
 	AccessByNameFormat = 9 // a request may have NameChecks
 	CallerFormat       = 9 // requests carry their Caller, and a company checks the access to protected memory when it applies them
+	HostPackingFormat  = 9 // a packed table starts in one of the companies that share their hosts, even if their owners differ
 )

@@ -325,7 +325,7 @@ type Settings struct {
 	// Learn is set in a cluster for watching Raft. Its leaders always send heartbeats, its followers wait for the whole election
 	// timeout, and leadership moves only by election or on request.
 	Learn bool `json:"learn,omitempty"`
-	// Packed is set if companies with the same owners are filled one after another. Otherwise new data is spread over all of them.
+	// Packed is set if companies on the same hosts are filled one after another. Otherwise new data is spread over all of them.
 	Packed bool `json:"packed,omitempty"`
 	// Zones are the zones that the initial nodes had at creation, by ID, or nil if none had one. Node.Zone is the current one.
 	Zones []string `json:"zones,omitempty"`
@@ -523,7 +523,7 @@ type Directory struct {
 	// Raised is the format that the last UPGRADE set, or 0 if the format is still Settings.Version.
 	Raised int `json:"raised,omitempty"`
 	// Widened counts the WIDEN entries of the directory's log. In a packed cluster (Settings.Packed), only the first Widened+1
-	// of the companies with the same owners take new data.
+	// of the companies on the same hosts take new data.
 	Widened int `json:"widened,omitempty"`
 	// Replicas and RegisterReplicas are the targets that the last REPLICAS set, or 0 if those of Settings still apply.
 	Replicas         int `json:"replicas,omitempty"`

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -14,7 +15,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/drills"
@@ -129,6 +132,9 @@ func (f *drillFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+	if len(s.drillCommand) > 0 {
+		spreadAllData(&cfg)
+	}
 
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
@@ -168,6 +174,14 @@ func (f *drillFlags) setClusterDefaults() {
 	}
 	if up.registers == "" && includesFault(faults, drill.Lie) { // only signed registers tolerate replicas that lie
 		up.registers = "signed"
+	}
+}
+
+// spreadAllData turns packing off in a temporary cluster, by stating the usual number of companies. The drill's own clients spread
+// their data anyway. A user's program would otherwise keep its data in one company, which most faults would miss.
+func spreadAllData(cfg *launcher.Config) {
+	if cfg.Data == "" && cfg.Companies == 0 {
+		cfg.Companies = ring.Companies(cmp.Or(cfg.Nodes, launcher.DefaultNodes), cmp.Or(cfg.Memory, launcher.DefaultMemory))
 	}
 }
 

@@ -28,7 +28,7 @@ type settingsFlags struct {
 
 func (f *settingsFlags) add(fl *pflag.FlagSet) {
 	fl.IntVar(&f.replicas, "replicas", 0, "initial number of owners (replicas) of each company (default 3)")
-	fl.IntVar(&f.companies, "companies", 0, "initial number of companies (shards) to spread data over (default: one per node, and those with the same owners are filled one after another)")
+	fl.IntVar(&f.companies, "companies", 0, "initial number of companies (shards) to spread data over (default: one per node, and those on the same hosts are filled one after another)")
 	fl.IntVar(&f.registerReplicas, "register-replicas", 0, "number of replicas of each register; with 2, a register is unavailable while either node is down (default: --replicas, but at least 3)")
 	fl.StringVar(&f.registers, "registers", "", "register protocol: plain or signed; signed registers tolerate Byzantine replicas: 1 of 4, or 2 of 7 with at least 7 nodes (default plain)")
 	fl.Var(&f.memory, "memory", "heap memory that each node contributes (default 1GiB)")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/command/scatter"
 	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/testing/slow"
@@ -95,6 +96,44 @@ func TestSpreadOptionIgnoresPacking(t *testing.T) {
 		if got := table.Placement().Companies; len(got) != 3 {
 			t.Errorf("the table is in %v", got)
 		}
+	})
+}
+
+func TestPackingOnOneHost(t *testing.T) {
+	runOnOneHost(t, "a program packs, and the shell scatters", func(p packedCluster) {
+		companies := func(ctx context.Context) string {
+			h := p.Dial(0).Heap
+			var all []int
+			for range 5 {
+				all = append(all, companyNumber(ok(h.Malloc(ctx, 16))(p.t).Address))
+			}
+			return fmt.Sprint(all)
+		}
+		if got := companies(p.ctx()); got != "[1 1 1 1 1]" {
+			p.t.Errorf("a program's allocations are in the companies %s, want all in company 1", got)
+		}
+		if got := companies(scatter.Allocations(p.ctx())); got != "[1 2 3 4 5]" {
+			p.t.Errorf("scattered allocations are in the companies %s, want one in each", got)
+		}
+		p.create("t")
+		if got := p.placement("t"); got != "[{1 256}]" {
+			p.t.Errorf("a new table is in %s, want all of it in company 1", got)
+		}
+	})
+	runOnOneHost(t, "the whole heap can be allocated", func(p packedCluster) {
+		if got, want := fillWithMiB(p.t, p.conn), 5*packedCapacity>>20; got != want {
+			p.t.Errorf("%d MiB could be allocated, want %d", got, want)
+		}
+	})
+	runOnOneHost(t, "the data fits on fewer nodes", func(p packedCluster) {
+		const size = packedCapacity / 16
+		for range 36 { // three companies are then three quarters full, which is more than an equal share of three nodes
+			ok(p.conn.Malloc(p.ctx(), size))(p.t)
+		}
+		for _, id := range []message.NodeID{4, 0} {
+			ok(p.conn.Control.RemoveNode(p.t.Context(), id, func(string) {}))(p.t)
+		}
+		ok(p.conn.Malloc(p.ctx(), size))(p.t)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,12 +17,13 @@ import (
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
+	"dmalloc/node"
 )
 
-// packedCapacity is the capacity of each of the three companies of a packedCluster.
+// packedCapacity is the capacity of each company of a packedCluster.
 const packedCapacity = 2 << 20
 
-// packedCluster is a default cluster of three nodes, with little memory.
+// packedCluster is a default cluster, with little memory.
 type packedCluster struct {
 	*testcluster.Cluster
 	t    *testing.T
@@ -32,6 +34,20 @@ func runPacked(t *testing.T, name string, test func(p packedCluster)) {
 	t.Run(name, func(t *testing.T) {
 		testcluster.Run(t, func(t *testing.T) {
 			c := testcluster.New(t, 3, testcluster.Packed, func(s *message.Settings) { s.Memory = 3 * packedCapacity })
+			test(packedCluster{c, t, c.Dial(0)})
+		})
+	})
+}
+
+// runOnOneHost is runPacked for five nodes that share a host. Their companies have different owners.
+func runOnOneHost(t *testing.T, name string, test func(p packedCluster)) {
+	t.Run(name, func(t *testing.T) {
+		testcluster.Run(t, func(t *testing.T) {
+			c := testcluster.Start(t, testcluster.Config{
+				Nodes:   5,
+				Options: []testcluster.Option{testcluster.Packed, func(s *message.Settings) { s.Memory = 3 * packedCapacity }},
+				Node:    func(cfg *node.Config) { cfg.Hosts = slices.Repeat([]string{"one"}, 5) },
+			})
 			test(packedCluster{c, t, c.Dial(0)})
 		})
 	})
@@ -186,12 +202,15 @@ func TestPackedTablePlacement(t *testing.T) {
 }
 
 // REBALANCE6
-func TestPackedTablesFillTheCluster(t *testing.T) {
-	runPacked(t, "writers", func(p packedCluster) {
+func TestPackedTablesFillTheCluster(t *testing.T) { fillWithTables(t, runPacked) }
+func TestPackedTablesFillOneHost(t *testing.T)    { fillWithTables(t, runOnOneHost) }
+
+func fillWithTables(t *testing.T, run func(*testing.T, string, func(packedCluster))) {
+	run(t, "writers", func(p packedCluster) {
 		p.create("t")
 		p.expectCount("t", p.fill(32, func(i int) error { return p.put("t", fmt.Sprintf("%06d", i), 3000) }))
 	})
-	runPacked(t, "batches beside allocations", func(p packedCluster) {
+	run(t, "batches beside allocations", func(p packedCluster) {
 		p.create("t")
 		p.allocate(1, packedCapacity*3/4)
 		p.fill(2, func(i int) error {
@@ -203,7 +222,7 @@ func TestPackedTablesFillTheCluster(t *testing.T) {
 			return err
 		})
 	})
-	runPacked(t, "transactions", func(p packedCluster) {
+	run(t, "transactions", func(p packedCluster) {
 		p.create("a")
 		p.create("b")
 		n := p.fill(8, func(i int) error {
@@ -219,7 +238,7 @@ func TestPackedTablesFillTheCluster(t *testing.T) {
 		p.expectCount("a", n)
 		p.expectCount("b", n)
 	})
-	runPacked(t, "live documents", func(p packedCluster) {
+	run(t, "live documents", func(p packedCluster) {
 		_, err := p.conn.MakeNamespace(p.ctx(), "docs", message.Pager{Kind: message.PagerLive})
 		check(p.t, err)
 		p.expectCount("docs", p.fill(8, func(i int) error {
@@ -229,6 +248,9 @@ func TestPackedTablesFillTheCluster(t *testing.T) {
 			return err
 		}))
 	})
+}
+
+func TestPackedTableLeavesAFullCompany(t *testing.T) {
 	runPacked(t, "a company without any space", func(p packedCluster) {
 		p.create("t")
 		p.allocate(1, packedCapacity)

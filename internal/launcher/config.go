@@ -297,7 +297,7 @@ func (c *Config) newSettings() (message.Settings, error) {
 		return s, err
 	}
 	s.Companies = cmp.Or(c.Companies, ring.Companies(s.Nodes, s.Memory))
-	// A packed cluster fills companies with the same owners one after another. A user who specifies the number of companies wants
+	// A packed cluster fills companies on the same hosts one after another. A user who specifies the number of companies wants
 	// that many in use, so new data is then spread over all of them.
 	s.Packed = c.Companies == 0
 

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/command/listing"
+	"dmalloc/internal/command/scatter"
 	"dmalloc/internal/core/plural"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
@@ -103,12 +104,13 @@ func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
+	ctx := scatter.Allocations(c.Ctx)
 	var a message.Allocation
 	created := true
 	if c.Flag("--if-missing") {
-		a, created, err = heap(s).MakeBlock(c.Ctx, size, o) // returns the existing allocation if one has the name
+		a, created, err = heap(s).MakeBlock(ctx, size, o) // returns the existing allocation if one has the name
 	} else {
-		a, err = heap(s).MallocWith(c.Ctx, size, o)
+		a, err = heap(s).MallocWith(ctx, size, o)
 	}
 	if err != nil {
 		return repl.Result{}, err

@@ -38,7 +38,7 @@ func Format(format int) Option { return func(s *message.Settings) { s.Version = 
 // Companies sets the number of companies.
 func Companies(n int) Option { return func(s *message.Settings) { s.Companies = n } }
 
-// Packed fills companies with the same owners one after another, as a cluster that was started without --companies does.
+// Packed fills companies on the same hosts one after another, as a cluster that was started without --companies does.
 func Packed(s *message.Settings) { s.Packed = true }
 
 // Learn puts a replica of everything on every node, as --learn does. It keeps the timing and the number of companies.

@@ -11,7 +11,7 @@
 //	FOUND   creates a company
 //	REPLICAS sets the number of replicas; the planner then proposes MOVE and REGLAYOUT
 //	NEEDS   records how much memory each company needs
-//	WIDEN   puts one more of the companies with the same owners to use
+//	WIDEN   puts one more of the companies on the same hosts to use
 //	RECOVER restarts a company that has permanently lost its majority from the state of one owner
 //	REGCHANGE, REGDONE  start and finish a change of the nodes that store registers; RETIRE and REGRECOVER also start one
 //	JOBADD, JOBDROP     add and remove the names of job modules

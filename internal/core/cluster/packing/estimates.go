@@ -27,7 +27,7 @@ type Estimates struct {
 
 	d         *message.Directory
 	companies map[message.CompanyID]estimate
-	sets      []message.CompanyID // for each company, the lowest ID among those with the same owners; computed on demand
+	sets      [ByOwners + 1][]message.CompanyID // the result of Grouping.sets, for each Grouping; computed on demand
 }
 
 // estimate is what a client believes about one company. Its best guess of the real free space is bytes - others.
@@ -45,7 +45,8 @@ func (e *Estimates) Learn(d *message.Directory) {
 	if e.companies == nil {
 		e.companies = map[message.CompanyID]estimate{}
 	}
-	e.d, e.sets = d, nil
+	e.d = d
+	clear(e.sets[:])
 	for i := 1; i < len(d.Companies); i++ {
 		id, bytes := message.CompanyID(i), d.Companies[i].Capacity
 		if e.Repeatable {
@@ -60,23 +61,24 @@ func (e *Estimates) Learn(d *message.Directory) {
 // Choose returns the company in which to allocate size bytes, other than those in except. It returns false if none seems to have
 // the space.
 //
-// In a packed cluster, it prefers the companies that are in use. One that is short of headroom is skipped, and the next one with
-// the same owners counts as in use instead. Among the candidates, Choose takes the one with the most free space. Companies that
+// In a packed cluster, it prefers the companies that are in use. One that is short of headroom is skipped, and the next one of
+// its set counts as in use instead. Among the candidates, Choose takes the one with the most free space. Companies that
 // recently had no majority come last.
-func (e *Estimates) Choose(size uint64, except map[message.CompanyID]bool, now time.Time) (message.CompanyID, bool) {
+func (e *Estimates) Choose(g Grouping, size uint64, except map[message.CompanyID]bool, now time.Time) (message.CompanyID, bool) {
 	if e.d.Settings.Packed && !e.Repeatable {
-		if e.sets == nil {
-			e.sets = ownerSets(e.d)
+		if e.sets[g] == nil {
+			e.sets[g] = g.sets(e.d)
 		}
-		var taken [message.MaxCompany + 1]int // how many companies of each set of owners have been considered
+		sets := e.sets[g]
+		var taken [message.MaxCompany + 1]int // how many companies of each set have been considered
 		// inUse is called in ID order, and accepts the first Widened+1 companies of each set that are healthy and have headroom.
 		inUse := func(id message.CompanyID, x estimate) bool {
 			// Skip a company whose real free space would fall below the headroom. emptiest has checked that x.bytes >= size.
 			if now.Before(x.avoidUntil) || x.bytes-size < x.others+e.d.Companies[id].Capacity/packedHeadroom {
 				return false
 			}
-			taken[e.sets[id]]++
-			return taken[e.sets[id]] <= e.d.Widened+1
+			taken[sets[id]]++
+			return taken[sets[id]] <= e.d.Widened+1
 		}
 		if id, ok := e.emptiest(size, except, now, inUse); ok {
 			return id, true

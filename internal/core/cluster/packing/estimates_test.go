@@ -11,10 +11,10 @@ import (
 const mib = 1 << 20
 
 // fill allocates blocks of 4 MiB until none fits, and returns their companies.
-func fill(e *Estimates) string {
+func fill(e *Estimates, g Grouping) string {
 	var order strings.Builder
 	for {
-		id, ok := e.Choose(4*mib, nil, time.Time{})
+		id, ok := e.Choose(g, 4*mib, nil, time.Time{})
 		if !ok {
 			return order.String()
 		}
@@ -39,8 +39,19 @@ func TestOrderOfFilling(t *testing.T) {
 		d.Widened = c.widened
 		var e Estimates
 		e.Learn(d)
-		if got := fill(&e); got != c.want {
+		if got := fill(&e, ByHosts); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+// Either grouping allocates the whole heap (PACKING2).
+func TestOrderOfFillingOnOneHost(t *testing.T) {
+	for g, want := range map[Grouping]string{ByHosts: "1112223334441234", ByOwners: "1234123412341234"} {
+		var e Estimates
+		e.Learn(planOn(message.LatestFormat, "a a a a"))
+		if got := fill(&e, g); got != want {
+			t.Errorf("grouping %d: got %s, want %s", g, got, want)
 		}
 	}
 }
@@ -66,7 +77,7 @@ func TestChoose(t *testing.T) {
 		var e Estimates
 		e.Learn(plan(3, 3, true))
 		c.prepare(&e)
-		if got, _ := e.Choose(c.size, nil, now); got != c.want {
+		if got, _ := e.Choose(ByHosts, c.size, nil, now); got != c.want {
 			t.Errorf("%s: got company %s, want %s", c.name, got, c.want)
 		}
 	}

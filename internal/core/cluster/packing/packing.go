@@ -1,17 +1,29 @@
 package packing
 
 import (
+	"cmp"
 	"slices"
 
 	"dmalloc/message"
 )
 
-// InUse returns the companies that take new data while they have space, in ascending order: the first Widened+1 of each set of
-// companies with the same owners. In a cluster that is not packed, it returns all companies. It never includes the directory.
+// Grouping says which companies form a set.
+type Grouping int
+
+const (
+	// ByHosts groups the companies whose owners run on the same hosts. Before message.HostPackingFormat it equals ByOwners,
+	// because the directory applies it when it creates a table.
+	ByHosts Grouping = iota
+	// ByOwners groups only the companies that have the same owners. It is slower if nodes share a host, but gives every node data.
+	ByOwners
+)
+
+// InUse returns the companies that take new data while they have space, in ascending order: the first Widened+1 of each set. In a
+// cluster that is not packed, it returns all companies. It never includes the directory.
 func InUse(d *message.Directory) []message.CompanyID {
 	var ids []message.CompanyID
 	var taken [message.MaxCompany + 1]int // how many companies of each set have been seen so far
-	for id, set := range ownerSets(d) {
+	for id, set := range ByHosts.sets(d) {
 		taken[set]++
 		inUse := !d.Settings.Packed || taken[set] <= d.Widened+1
 		if id > 0 && inUse {
@@ -21,44 +33,58 @@ func InUse(d *message.Directory) []message.CompanyID {
 	return ids
 }
 
-// HasSpare reports whether WIDEN would put another company with the same owners as id to use.
+// HasSpare reports whether WIDEN would put another company in the set of id to use.
 func HasSpare(d *message.Directory, id message.CompanyID) bool {
 	if !d.Settings.Packed || id == 0 || d.Company(id) == nil {
 		return false
 	}
-	same := 0
-	for i := 1; i < len(d.Companies); i++ {
-		if SameOwners(&d.Companies[i], d.Company(id)) {
-			same++
+
+	sets := ByHosts.sets(d)
+	members := 0
+	for _, set := range sets {
+		if set == sets[id] {
+			members++
 		}
 	}
-	return same > d.Widened+1
+	return members > d.Widened+1
 }
 
-// ownerSets returns the set of each company, indexed by ID. A set consists of the companies with the same owners, and is
-// identified by its lowest ID. The directory is alone in set 0.
-func ownerSets(d *message.Directory) []message.CompanyID {
+// sets returns the set of each company, indexed by ID. A set is identified by its lowest ID. The directory is alone in set 0.
+func (g Grouping) sets(d *message.Directory) []message.CompanyID {
 	sets := make([]message.CompanyID, len(d.Companies))
+	machines := make([][]machine, len(d.Companies))
 	for id := 1; id < len(d.Companies); id++ {
+		machines[id] = g.machinesOf(d, &d.Companies[id])
 		sets[id] = 1
-		for !SameOwners(&d.Companies[id], &d.Companies[sets[id]]) {
+		for !slices.Equal(machines[id], machines[sets[id]]) {
 			sets[id]++
 		}
 	}
 	return sets
 }
 
-// SameOwners reports whether two companies have their voting replicas on the same nodes. Learners do not count, so the answer
-// changes only when a membership change is complete.
-func SameOwners(a, b *message.Company) bool { return votersWithin(a, b) && votersWithin(b, a) }
+// machine is where a replica runs: either a host, or a node that is taken to have a host to itself. Only one field is set.
+type machine struct {
+	host string
+	node message.NodeID
+}
 
-// votersWithin reports whether every node with a voting replica of a also has one of b.
-func votersWithin(a, b *message.Company) bool {
-	for _, x := range a.Owners {
-		voterOnSameNode := func(y message.Owner) bool { return y.Node == x.Node && !y.Joining }
-		if !x.Joining && !slices.ContainsFunc(b.Owners, voterOnSameNode) {
-			return false
+// machinesOf returns the machine of each voting replica of c, sorted. Learners do not count, so the result changes only when a
+// membership change is complete.
+func (g Grouping) machinesOf(d *message.Directory, c *message.Company) []machine {
+	byHosts := g == ByHosts && d.Format() >= message.HostPackingFormat
+	machines := make([]machine, 0, len(c.Owners))
+	for _, o := range c.Owners {
+		if o.Joining {
+			continue
 		}
+		m := machine{node: o.Node}
+		if n := d.Node(o.Node); byHosts && n != nil && n.Host != "" {
+			m = machine{host: n.Host}
+		}
+		machines = append(machines, m)
 	}
-	return true
+
+	slices.SortFunc(machines, func(a, b machine) int { return cmp.Or(cmp.Compare(a.host, b.host), cmp.Compare(a.node, b.node)) })
+	return machines
 }

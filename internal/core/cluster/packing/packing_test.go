@@ -2,6 +2,7 @@ package packing
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"dmalloc/internal/core/cluster/ring"
@@ -30,6 +31,37 @@ func TestInUse(t *testing.T) {
 		d.Widened = c.widened
 		if got := fmt.Sprint(InUse(d)); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+// planOn returns a packed cluster that has one node and one company for each word of hosts. A dash is an unknown host.
+func planOn(format int, hosts string) *message.Directory {
+	names := strings.Split(strings.ReplaceAll(hosts, "-", ""), " ")
+	return ring.Plan(message.Settings{Version: format, Nodes: len(names), Replicas: 3, Memory: 48 << 20, Packed: true}, names)
+}
+
+func TestInUseOnSharedHosts(t *testing.T) {
+	for _, c := range []struct {
+		hosts   string
+		format  int
+		widened int
+		want    string
+		spare   bool
+	}{
+		{"a a a a a", message.LatestFormat, 0, "[1]", true},
+		{"a a a a a", message.LatestFormat, 1, "[1 2]", true},
+		{"a a a a a", message.LatestFormat, 4, "[1 2 3 4 5]", false},
+		{"a a a a a", message.HostPackingFormat - 1, 0, "[1 2 3 4 5]", false},
+		{"a a b b c c", message.LatestFormat, 0, "[1]", true},
+		{"a b c d e", message.LatestFormat, 0, "[1 2 3 4 5]", false}, // PACKING1
+		{"a a a a b", message.LatestFormat, 0, "[1 4]", true},
+		{"- - - - -", message.LatestFormat, 0, "[1 2 3 4 5]", false},
+	} {
+		d := planOn(c.format, c.hosts)
+		d.Widened = c.widened
+		if got, spare := fmt.Sprint(InUse(d)), HasSpare(d, 1); got != c.want || spare != c.spare {
+			t.Errorf("got %s in use and spare %t, want %+v", got, spare, c)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/command/scatter"
 	"dmalloc/internal/lab/bench"
 	"dmalloc/message"
 )
@@ -32,7 +33,7 @@ func (s *Session) growth(ctx context.Context) error {
 	}
 	c := s.cluster
 	nodes := len(c.Directory().Present())
-	data, err := s.writeGrowthData(ctx)
+	data, err := s.writeGrowthData(scatter.Allocations(ctx)) // so that every replica that moves has data
 	if err != nil {
 		return err
 	}

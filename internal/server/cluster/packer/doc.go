@@ -1,4 +1,4 @@
-// Package packer is a node's part in packing, the filling of companies with the same owners one after another. It tells clients
+// Package packer is a node's part in packing, the filling of companies on the same hosts one after another. It tells clients
 // how much space a company has left, so that they move on in time. It also measures the load of the companies that the node leads,
 // and has the directory put another company to use when one leader limits throughput.
 //

@@ -16,12 +16,12 @@ import (
 	"dmalloc/message"
 )
 
-// In a packed cluster, several companies have the same owners, and clients fill them one after another. The service does two
+// In a packed cluster, a set of companies shares the same hosts, and clients fill them one after another. The service does two
 // independent things for that:
 //
 //   - It adds hints to the replies to allocations (Answered). The hooks applied and learn collect them beforehand.
 //   - It watches the load (tick, load). If one leader is the bottleneck, it widens the cluster: it has the directory put one more
-//     company of each set of owners to use, so that allocations spread over more leaders.
+//     company of each set to use, so that allocations spread over more leaders.
 
 const (
 	measureEvery = time.Second
@@ -142,7 +142,7 @@ func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU
 		Applying: (applying - c.applying).Seconds() / elapsed.Seconds(),
 	}
 	c.applying = applying
-	if !l.Busy() || !r.Leads() || !packing.HasSpare(d, r.ID) { // HasSpare: an unused company has the same owners
+	if !l.Busy() || !r.Leads() || !packing.HasSpare(d, r.ID) { // HasSpare: an unused company is on the same hosts
 		return packing.Load{}
 	}
 
@@ -164,7 +164,7 @@ func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU
 	return l
 }
 
-// widen commits WIDEN, which puts one more company of each set of owners to use. If that fails and the load lasts, a later tick
+// widen commits WIDEN, which puts one more company of each set to use. If that fails and the load lasts, a later tick
 // tries again.
 func (s *Service) widen(d *message.Directory) {
 	ctx, cancel := wait.Within(s.host.Context(), widenTimeout)

@@ -4,7 +4,7 @@
 // for a plan, records the move in the directory and runs it. The directory and the companies hold all state, so after a crash or an
 // election the next leader finds the move and continues it.
 //
-// A review is one such round of measuring, planning and moving. A packed cluster fills the companies that have the same owners one
+// A review is one such round of measuring, planning and moving. A packed cluster fills the companies that share their hosts one
 // after another (package packing).
 //
 // A company's load is its capacity and how much it stores. It is blocked while changes wait for space in it, and such a change is
