@@ -44,6 +44,29 @@ func TestTimeoutRestartsAfterAQuestion(t *testing.T) {
 	})
 }
 
+// A node's number need not match its host's name, so the question shows both.
+func TestRemovalAsksWithTheAddress(t *testing.T) {
+	for _, line := range []string{"node remove 2", "node remove pod-1"} {
+		f := stub.New()
+		f.Metadata.Nodes[2].Address = "pod-1.svc:7000"
+		var out bytes.Buffer
+		o, err := Options{Heap: f, Control: f, Out: &out, Err: &out}.WithDefaults()
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := newShell(o, newConsole(&out, &out, nil, nil))
+		s.Ask = func(string) (string, error) { return "no", nil }
+
+		cmd, _ := parse(line)
+		s.runCommand(context.Background(), cmd, time.Now())
+		for _, want := range []string{"remove node 2 at pod-1.svc:7000", "nothing was changed"} {
+			if !bytes.Contains(out.Bytes(), []byte(want)) {
+				t.Errorf("%s: want %q in:\n%s", line, want, &out)
+			}
+		}
+	}
+}
+
 // doubtful is a transaction whose first commit has an unknown outcome.
 type doubtful struct {
 	Transaction

@@ -23,7 +23,7 @@ func memberVerbs() []repl.Verb {
 		{
 			Name:        "node",
 			Destructive: true,
-			Forms:       []string{"add [HOST] [--zone ZONE]", "remove ID"},
+			Forms:       []string{"add [HOST] [--zone ZONE]", "remove ID [--yes]"},
 			Run:         member,
 			Effects:     []repl.Effect{repl.NoChange},
 			Long:        true,
@@ -33,7 +33,9 @@ func memberVerbs() []repl.Verb {
 				"move a node's data to other nodes, then stop it",
 			},
 			More: "A new node runs on HOST, or in the next free slot of the hostfile. Companies then move to it " +
-				"automatically, two at a time; `companies` shows the progress. A node can be removed while it is down, and " +
+				"automatically, two at a time; `companies` shows the progress. In place of ID, `node remove` also takes " +
+				"the node's address, as HOST:PORT, HOST or the first label of HOST. An interactive shell shows the number and " +
+				"the address, and asks for confirmation. A node can be removed while it is down, and " +
 				"its number is never reused. A launcher deletes the node's files. Ctrl-C stops waiting but does not cancel " +
 				"the removal; run `node remove ID` again to keep waiting. `node add` needs a launcher; without one, start " +
 				"`dmalloc node` on the new host.",
@@ -125,7 +127,7 @@ func awaitHeldJoin(s *repl.Shell, c *repl.Call, id message.NodeID) {
 
 // removeNode is `node remove`.
 func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	id, err := repl.ParseNode(c.Args[1].Text)
+	id, err := chooseRemoved(s, c)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -159,6 +161,35 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields: []repl.Field{{"node", id}, {"moved", companiesOwned}},
 		Note:   r.Note,
 	}, nil
+}
+
+// chooseRemoved returns the node that `node remove` names, after the user has confirmed it.
+func chooseRemoved(s *repl.Shell, c *repl.Call) (message.NodeID, error) {
+	word := c.Args[1].Text
+	if id, err := repl.ParseNode(word); err == nil && !s.Asks(c) { // this needs no address
+		return id, nil
+	}
+
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	d, err := s.Heap.Directory(ctx)
+	if err != nil {
+		return 0, err
+	}
+	id, err := nodeNamed(d, word)
+	if err != nil {
+		return 0, err
+	}
+
+	n := d.Node(id)
+	if n == nil || n.Gone || n.Leaving { // the removal will be refused, or has already begun
+		return id, nil
+	}
+	who := "node " + id.String()
+	if n.Address != "" {
+		who += " at " + format.Escape(n.Address, false)
+	}
+	return id, s.Confirm(c, "This will permanently remove "+who+", and move its replicas to other nodes.")
 }
 
 // directoryWithout returns the directory after a node's removal. In a cluster for learning Raft, `node remove` reports the new

@@ -103,7 +103,7 @@ func (p *player) repair() error {
 			continue
 		}
 		p.c.Progress.Set("removing node %s", n.ID)
-		if err := p.insist("node remove " + n.ID.String()); err != nil {
+		if err := p.insist("node remove " + n.ID.String() + " --yes"); err != nil {
 			return err
 		}
 	}
