@@ -10,8 +10,7 @@ x-node: &node
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   healthcheck:
-    test: [CMD, curl, -fsS, --cacert, /etc/dmalloc/certs/ca.crt, --cert, /etc/dmalloc/certs/client.crt,
-           --key, /etc/dmalloc/certs/client.key, "https://localhost:8000/readyz"]
+    test: [CMD, curl, -fsS, "http://localhost:7000/readyz"] # the message port answers this without a certificate
     interval: 5s
     timeout: 5s
     start_period: 1m

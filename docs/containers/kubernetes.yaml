@@ -50,6 +50,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      terminationGracePeriodSeconds: 35 # preStop, and 30 s for the node to hand over its work
       securityContext:
         runAsNonRoot: true
         fsGroup: 10001
@@ -61,6 +62,12 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: dmalloc}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway # DoNotSchedule would rule out every worker that has no zone
+          labelSelector:
+            matchLabels: {app: dmalloc}
       containers:
         - name: dmalloc
           image: dmalloc # replace with the name and tag under which you pushed the image
@@ -75,6 +82,9 @@ spec:
               value: dmalloc-0.$(DOMAIN):7000,dmalloc-1.$(DOMAIN):7000,dmalloc-2.$(DOMAIN):7000
             - name: DMALLOC_ADVERTISE
               value: $(POD).$(DOMAIN):7000
+            # From version 1.35 on, Kubernetes copies this label from the worker to the pod. An empty value sets no zone.
+            - name: DMALLOC_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: DMALLOC_CERTS
               value: /etc/dmalloc/certs
             - name: DMALLOC_MEMORY
@@ -88,25 +98,24 @@ spec:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
-          # Liveness must not depend on certificates, which expire in all pods at once. A live node answers plain HTTP with
-          # status 400, which curl counts as success. A tcpSocket probe would pass even if the process hangs.
+          # The message port answers these two paths in plain HTTP, so an expired certificate cannot restart all pods at once.
           startupProbe:
-            exec: &alive
-              command: [curl, -sS, "http://localhost:8000/healthz"]
+            httpGet: {port: messages, path: /healthz}
             timeoutSeconds: 5
             periodSeconds: 5
             failureThreshold: 120 # time to load a large heap
           livenessProbe:
-            exec: *alive
+            httpGet: {port: messages, path: /healthz}
             timeoutSeconds: 5
             failureThreshold: 6
-          # An httpGet probe cannot present a client certificate. This one is read-only.
           readinessProbe:
-            exec:
-              command: [curl, -fsS, --cacert, /etc/dmalloc/certs/ca.crt, --cert, /etc/dmalloc/certs/client.crt,
-                        --key, /etc/dmalloc/certs/client.key, "https://localhost:8000/readyz"]
+            httpGet: {port: messages, path: /readyz}
             timeoutSeconds: 5
             periodSeconds: 5
+          # The Service dmalloc-http may still send requests to a pod for a few seconds after its deletion.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "5"]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/dmalloc}
             - {name: backups, mountPath: /var/backups/dmalloc}

@@ -3,13 +3,13 @@
 package e2e
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"go.yaml.in/yaml/v3"
+	"dmalloc/internal/testing/manual"
 )
 
 const containerFiles = "../../docs/containers/"
@@ -65,17 +65,22 @@ func readContainerfile(s *site) (image containerImage) {
 
 // container is a Compose service or a Kubernetes pod.
 type container struct {
-	name, dns   string
-	command     []string // replaces the image's; it is then not a node
-	env         []string
-	group       string      // supplementary; "" for none
-	mounts      [][3]string // source, target, and ro or rw
-	alive       [][]string  // probes that must pass without peers
-	ready       []string
-	*deployment // set by up
-	on          *server
-	pid         int // of its PID 1, as the test sees it
+	name, dns string
+	command   []string // replaces the image's; it is then not a node
+	env       []string
+	workDir   string
+	group     string      // supplementary; "" for none
+	mounts    [][3]string // source, target, and ro or rw
+	alive     []probe     // they must pass without peers
+	ready     probe
+	preStop   []string
+	*deployment
+	on  *server
+	pid int // of its PID 1, as the test sees it
 }
+
+// probe returns a command that checks a container.
+type probe func(*container) *exec.Cmd
 
 // deployment stands in for a container engine.
 type deployment struct {
@@ -84,14 +89,28 @@ type deployment struct {
 	work       string       // the operator's directory
 	containers []*container // the nodes
 	admin      *container   // has the admin certificate; it may be one of the nodes
+
+	// engine stands in for docker or kubectl. It carries out a command line, and returns what is left for the script to run.
+	engine func(args []string) (script string)
 }
 
-func newDeployment(s *site) *deployment {
+// newDeployment copies files from docs/containers to the operator's directory.
+func newDeployment(s *site, files ...string) *deployment {
 	if _, err := exec.LookPath("curl"); err != nil {
 		s.t.Skip("curl is not installed")
 	}
 	d := &deployment{site: s, image: readContainerfile(s), work: filepath.Join(s.dir, "work")}
 	s.check(os.Mkdir(d.work, 0o755))
+	for _, file := range files {
+		s.sh(`cp "$1" "$2"`, containerFiles+file, d.work)
+	}
+
+	s.t.Cleanup(func() { // a probe does not say why it fails
+		if s.t.Failed() && d.admin != nil {
+			status, _ := d.admin.exec("dmalloc", "status").CombinedOutput() // it fails unless the cluster is healthy
+			s.t.Logf("the cluster's status:\n%s", status)
+		}
+	})
 	return d
 }
 
@@ -112,7 +131,7 @@ func (c *container) confined() []string {
 		groups = "--groups=" + c.group
 	}
 	return slices.Concat([]string{"chroot", c.on.root, "setpriv", "--reuid", c.image.uid, "--regid", c.image.gid, groups, "--no-new-privs", "--bounding-set=-all",
-		"env", "-i", serverPath, "HOME=/", "HOSTNAME=" + c.on.name}, c.image.env, c.env)
+		"env", "-i", "-C", cmp.Or(c.workDir, "/"), serverPath, "HOME=/", "HOSTNAME=" + c.on.name}, c.image.env, c.env)
 }
 
 // create starts a new container. Its name does not resolve yet.
@@ -141,50 +160,182 @@ func (c *container) exec(args ...string) *exec.Cmd {
 	return commandOf([]string{"nsenter", "--target", strconv.Itoa(c.pid), "--net", "--uts", "--pid", "--mount"}, c.confined(), args)
 }
 
-// up creates containers, publishes each name once its node is alive, and waits until all are ready.
-func (d *deployment) up(containers ...*container) {
-	begin := time.Now()
+// start creates containers, and publishes each name once its node is alive.
+func (d *deployment) start(containers ...*container) {
 	for _, c := range containers {
-		c.deployment = d
 		c.create()
 	}
 	for _, c := range containers {
 		for _, probe := range c.alive {
-			d.await(c.name+" to be alive", func() error { return succeeds(c.exec(probe...)) })
+			d.await(c.name+" to be alive", func() error { return succeeds(probe(c)) })
 		}
 		d.resolve(c.dns, c.on.ip)
 	}
-	for _, c := range containers {
-		d.await(c.name+" to be ready", func() error { return succeeds(c.exec(c.ready...)) })
-	}
-	d.t.Logf("%4.1f s: started %d of the containers", time.Since(begin).Seconds(), len(containers))
 }
 
-// down stops containers, and takes their addresses away.
+// awaitReady waits until the readiness probes of containers pass.
+func (d *deployment) awaitReady(containers ...*container) {
+	for _, c := range containers {
+		d.await(c.name+" to be ready", func() error { return succeeds(c.ready(c)) })
+	}
+}
+
+// up starts containers, and waits until all are ready.
+func (d *deployment) up(containers ...*container) {
+	d.start(containers...)
+	d.awaitReady(containers...)
+}
+
+// down stops containers, and takes their addresses away. SIGTERM follows the preStop hooks, which run concurrently.
 func (d *deployment) down(sig syscall.Signal, containers ...*container) {
+	var hooks []*exec.Cmd
+	for _, c := range containers {
+		if sig == syscall.SIGTERM && c.preStop != nil {
+			hook := c.exec(c.preStop...)
+			d.check(hook.Start())
+			hooks = append(hooks, hook)
+		}
+	}
+	for _, hook := range hooks {
+		d.check(hook.Wait())
+	}
+
 	for _, c := range containers {
 		c.on.signal(c.pid, sig)
 		c.on.connect(false)
 	}
 }
 
-var containerExec = regexp.MustCompile(`^(?:docker compose exec (\S+)|kubectl exec (\S+) --) (.+)$`)
+// engineFunctions lets a script call deployment.engine. The request is a line on descriptor 3, with tabs between the arguments, and
+// the reply a line on descriptor 4. The lock is for pipelines. A failure is recorded in a file, because a script may ignore it.
+const engineFunctions = `
+engine() {
+	eval "$(flock . sh -c 'IFS="	"; printf "%s\n" "$*" >&3; head -n 1 <&4' sh "$@")" || { echo "$*" >>failed; return 1; }
+}
+docker() { engine "$@"; }
+kubectl() { engine "$@"; }
+sudo() { "$@"; }
+`
 
-// follow runs the commands under a heading of docs/containers.md. engine stands in for docker or kubectl.
-func (d *deployment) follow(heading string, engine func(line string)) {
-	for _, b := range sectionOf(d.t, "docs/containers.md", heading).blocks {
-		for line := range strings.SplitSeq(strings.ReplaceAll(strings.Join(b.ShellLines(), "\n"), " && ", "\n"), "\n") {
-			if m := containerExec.FindStringSubmatch(line); m != nil {
-				d.output(d.named(m[1]+m[2]).exec("sh", "-c", m[3]))
-			} else if strings.HasPrefix(line, "docker ") || strings.HasPrefix(line, "kubectl ") {
-				engine(line)
-			} else {
-				line = strings.TrimPrefix(line, "sudo ")
-				twice := line + "\n" + refusedWhenDone.ReplaceAllString(line, "$0 || true")
-				d.sh(`cd "$1"; PATH=$2:$PATH; `+twice, d.work, filepath.Dir(binary))
-			}
+// run runs a script in the operator's directory. It must succeed, and so must each call of docker or kubectl.
+func (d *deployment) run(script string) {
+	d.t.Helper()
+	requests, scriptRequests, err := os.Pipe()
+	d.check(err)
+	defer requests.Close()
+	scriptReplies, replies, err := os.Pipe()
+	d.check(err)
+	defer replies.Close()
+
+	var out bytes.Buffer
+	cmd := exec.Command("sh", "-ec", "umask 022"+engineFunctions+script)
+	cmd.Dir = d.work
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"))
+	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.ExtraFiles = []*os.File{scriptRequests, scriptReplies}
+	d.check(errors.Join(cmd.Start(), scriptRequests.Close(), scriptReplies.Close()))
+
+	for lines := bufio.NewScanner(requests); lines.Scan(); {
+		_, err := fmt.Fprintln(replies, d.engine(strings.Split(lines.Text(), "\t")))
+		d.check(err)
+	}
+	err = cmd.Wait()
+	failed, _ := os.ReadFile(filepath.Join(d.work, "failed")) // normally there is none
+	if err != nil || len(failed) > 0 {
+		d.t.Fatalf("this script must succeed, but ended with %v:\n%s\nfailed calls:\n%s\noutput:\n%s", err, script, failed, &out)
+	}
+}
+
+// script returns a line of shell that runs a command inside the container.
+func (c *container) script(args ...string) string {
+	var words []string
+	for _, word := range c.exec(args...).Args {
+		words = append(words, "'"+strings.ReplaceAll(word, "'", `'\''`)+"'")
+	}
+	return strings.Join(words, " ")
+}
+
+// procedure returns the blocks under a heading of docs/containers.md.
+func (d *deployment) procedure(heading string) []manual.Block {
+	return sectionOf(d.t, "docs/containers.md", heading).blocks
+}
+
+// follow runs the commands under a heading of docs/containers.md, as they are written.
+func (d *deployment) follow(heading string) {
+	d.t.Helper()
+	begin := time.Now()
+	for _, b := range d.procedure(heading) {
+		d.run(b.Text())
+	}
+	d.t.Logf("%4.1f s: %s", time.Since(begin).Seconds(), heading)
+}
+
+// install is follow for an operator who was interrupted before the first call of docker or kubectl, and begins again.
+func (d *deployment) install(heading string) {
+	script := d.procedure(heading)[0].Text()
+	firstCall := regexp.MustCompile(`(?m)^(docker|kubectl) `).FindStringIndex(script)[0]
+	d.run(script[:firstCall])
+	d.run(refusedWhenDone.ReplaceAllString(script, "$0 || true"))
+}
+
+// shell runs commands with the admin certificate.
+func (d *deployment) shell(commands string) string {
+	d.t.Helper()
+	return d.output(d.admin.exec("dmalloc", "shell", "--timeout", "1m", "-e", "-c", commands))
+}
+
+// followUpdate runs a procedure that must replace every node's container, and keep the data.
+func (d *deployment) followUpdate(heading string) {
+	before := map[string]*server{}
+	for _, c := range d.containers {
+		before[c.name] = c.on
+	}
+	d.follow(heading)
+	for name, old := range before {
+		if d.named(name).on == old {
+			d.t.Errorf("%s: %s was not replaced", heading, name)
 		}
 	}
+	expectSample(d.t, d.shell(readSample))
+}
+
+// followRestore runs a procedure that must bring the sample back from a backup: first in the working cluster, and then after the
+// loss of a majority.
+func (d *deployment) followRestore(heading string) {
+	first := d.containers[0]
+	newest := func() string {
+		return d.output(first.exec("sh", "-c", "ls /var/backups/dmalloc/dmalloc-*.snap | tail -n 1"))
+	}
+	withoutSample := newest()
+	d.shell("snap every 5s --keep 7 --to /var/backups/dmalloc")
+	d.await("a backup with the sample", func() error {
+		if newest() == withoutSample {
+			return errors.New("there is no new file")
+		}
+		return nil
+	})
+	d.shell("snap every off")
+
+	blocks := d.procedure(heading) // fetch, start an empty cluster, restore
+	d.run(blocks[0].Text())
+	d.shell("f sample; reg w 1 changed")
+	d.run(blocks[2].Text())
+	expectSample(d.t, d.shell(readSample))
+
+	others := d.containers[1:]
+	d.down(syscall.SIGKILL, others...)
+	for _, c := range others {
+		c.loseData()
+	}
+	d.start(others...)
+	d.follow(heading)
+	expectSample(d.t, d.shell(readSample))
+}
+
+// loseData empties the data volume of a container that is down.
+func (c *container) loseData() {
+	data := slices.IndexFunc(c.mounts, func(m [3]string) bool { return m[1] == "/var/lib/dmalloc" })
+	c.sh(`find "$1" -mindepth 1 ! -name lost+found -delete`, c.mounts[data][0])
 }
 
 func (d *deployment) named(name string) *container {
@@ -199,9 +350,7 @@ func (d *deployment) named(name string) *container {
 // exercise checks that the running cluster is confined, writes and restores backups, and keeps its data when containers are replaced.
 func (d *deployment) exercise() {
 	all := d.containers
-	dmalloc := func(args ...string) *exec.Cmd {
-		return d.admin.exec(slices.Concat([]string{"dmalloc"}, args, []string{"--certs", "/etc/dmalloc/certs"})...)
-	}
+	dmalloc := func(args ...string) *exec.Cmd { return d.admin.exec(append([]string{"dmalloc"}, args...)...) }
 	for _, c := range all {
 		status := d.output(c.exec("cat", "/proc/1/status"))
 		if !strings.Contains(status, "Name:\tdmalloc\n") || strings.Contains(status, "Uid:\t0\t") {
@@ -219,8 +368,7 @@ func (d *deployment) exercise() {
 
 	d.t.Log("one container is replaced, and loses its data")
 	d.down(syscall.SIGTERM, all[0])
-	data := slices.IndexFunc(all[0].mounts, func(m [3]string) bool { return m[1] == "/var/lib/dmalloc" })
-	d.sh(`find "$1" -mindepth 1 ! -name lost+found -delete`, all[0].mounts[data][0])
+	all[0].loseData()
 	d.up(all[0])
 	all[0].on.awaitLog("new incarnation")
 
@@ -228,7 +376,7 @@ func (d *deployment) exercise() {
 	d.down(syscall.SIGKILL, all...)
 	d.up(all[2], all[0], all[1])
 	d.output(dmalloc("status", "--wait", "90s"))
-	expectSample(d.t, d.output(dmalloc("shell", "--timeout", "1m", "-e", "-c", readSample)))
+	expectSample(d.t, d.shell(readSample))
 }
 
 func expectSample(t *testing.T, said string) {
@@ -238,211 +386,40 @@ func expectSample(t *testing.T, said string) {
 	}
 }
 
-func TestCompose(t *testing.T) {
-	inSite(t, func(s *site) {
-		d := newDeployment(s)
-		d.follow("Docker Compose", func(line string) {
-			if line != "docker compose up --detach --wait" {
-				t.Fatalf("the test does not implement %s", line)
-			}
-			d.readCompose()
-			d.admin = d.containers[0]
-			d.up(d.containers...)
-		})
-		d.exercise()
+// The image's build must get every tracked file, or its version would be marked as modified. It must get no key, and no library
+// that was compiled outside.
+func TestDockerignore(t *testing.T) {
+	patterns := slices.DeleteFunc(strings.Split(string(read(t, "../../.dockerignore")), "\n"), func(line string) bool {
+		return line == "" || line[0] == '#'
 	})
-}
-
-// readCompose defines the containers of compose.yaml, and creates their volumes.
-func (d *deployment) readCompose() {
-	var file struct {
-		Services map[string]struct {
-			Environment map[string]string
-			Volumes     []string
-			ReadOnly    bool `yaml:"read_only"`
-			Healthcheck struct{ Test []string }
-
-			Entrypoint, Command, User any
-		}
-		Volumes map[string]any
-	}
-	d.check(yaml.Unmarshal(read(d.t, containerFiles+"compose.yaml"), &file))
-	image := d.newRoot()
-	for _, name := range slices.Sorted(maps.Keys(file.Services)) {
-		service := file.Services[name]
-		if !service.ReadOnly || service.Entrypoint != nil || service.Command != nil || service.User != nil || service.Healthcheck.Test[0] != "CMD" {
-			d.t.Fatalf("the test does not implement the service %s: %+v", name, service)
-		}
-		c := &container{name: name, dns: name, ready: service.Healthcheck.Test[1:]}
-		c.alive = [][]string{strings.Fields(strings.Replace(strings.Join(c.ready, " "), "/readyz", "/healthz", 1))}
-		for key, value := range service.Environment {
-			c.env = append(c.env, key+"="+value)
-		}
-		for _, volume := range service.Volumes {
-			parts := strings.Split(volume+":rw", ":")
-			source := filepath.Join(d.work, parts[0])
-			if _, named := file.Volumes[parts[0]]; named { // it begins as a copy of the image's directory
-				d.sh(`[ -d "$2" ] || cp -a "$1" "$2"`, image.path(parts[1]), source)
+	ignored := func(file string) bool {
+		for ; file != "."; file = filepath.Dir(file) {
+			for _, pattern := range patterns {
+				subject := file
+				pattern, anywhere := strings.CutPrefix(pattern, "**/")
+				if anywhere {
+					subject = filepath.Base(file)
+				}
+				if matches, _ := filepath.Match(pattern, subject); matches {
+					return true
+				}
 			}
-			c.mounts = append(c.mounts, [3]string{source, parts[1], parts[2]})
 		}
-		d.containers = append(d.containers, c)
+		return false
 	}
-}
 
-var createSecret = regexp.MustCompile(`^kubectl create secret generic (\S+) --from-file=(\S+)$`)
-
-func TestKubernetes(t *testing.T) {
-	inSite(t, func(s *site) {
-		d := newDeployment(s)
-		secrets := map[string]string{}
-		d.follow("Kubernetes", func(line string) {
-			switch m := createSecret.FindStringSubmatch(line); {
-			case m != nil:
-				secrets[m[1]] = filepath.Join(d.work, m[2])
-			case line == "kubectl apply -f kubernetes.yaml":
-				d.readStatefulSet(secrets)
-				d.up(d.containers...)
-			case line == "kubectl apply -f kubernetes-admin.yaml":
-				admin := d.readObjects("kubernetes-admin.yaml")["Pod dmalloc-admin"]
-				d.admin = d.newPod(admin.Metadata.Name, admin.Spec.Pod, nil, secrets)
-				d.admin.deployment, d.admin.dns = d, admin.Metadata.Name
-				d.admin.create()
-			case line == "kubectl delete pod dmalloc-2":
-				d.down(syscall.SIGTERM, d.named("dmalloc-2"))
-				d.up(d.named("dmalloc-2"))
-			case !strings.HasPrefix(line, "kubectl wait "): // create has waited
-				t.Fatalf("the test does not implement %s", line)
-			}
-		})
-		pod := d.containers[0]
-		if err := succeeds(pod.exec("dmalloc", "shell", "--certs", "/etc/dmalloc/certs", "-c", "snap")); err == nil || !strings.Contains(err.Error(), "role read-only") {
-			t.Errorf("the client certificate of a node's pod is not read-only: %v", err)
-		}
-		d.resolve("dmalloc-http.default.svc", pod.on.ip)
-		d.output(d.admin.exec(strings.Fields(strings.Replace(strings.Join(pod.ready, " "), "localhost", "dmalloc-http.default.svc", 1))...))
-		d.exercise()
-	})
-}
-
-type kubernetesProbe struct{ Exec struct{ Command []string } }
-
-// kubernetesObject has the fields that the test uses, of all kinds of object.
-type kubernetesObject struct {
-	Kind     string
-	Metadata struct{ Name string }
-	Spec     struct {
-		ClusterIP      string `yaml:"clusterIP"`
-		PublishAll     bool   `yaml:"publishNotReadyAddresses"`
-		MaxUnavailable int    `yaml:"maxUnavailable"`
-
-		Service  string                `yaml:"serviceName"`
-		Policy   string                `yaml:"podManagementPolicy"`
-		Update   struct{ Type string } `yaml:"updateStrategy"`
-		Replicas int
-		Claims   []struct{ Metadata struct{ Name string } } `yaml:"volumeClaimTemplates"`
-		Template struct{ Spec kubernetesPod }
-
-		Pod kubernetesPod `yaml:",inline"`
-	}
-}
-
-type kubernetesPod struct {
-	Security struct {
-		Group string `yaml:"fsGroup"`
-	} `yaml:"securityContext"`
-	Containers []struct {
-		Command, Args []string
-		Env           []struct {
-			Name, Value string
-			From        map[string]map[string]string `yaml:"valueFrom"`
-		}
-		Security  map[string]any  `yaml:"securityContext"`
-		Startup   kubernetesProbe `yaml:"startupProbe"`
-		Liveness  kubernetesProbe `yaml:"livenessProbe"`
-		Readiness kubernetesProbe `yaml:"readinessProbe"`
-		Mounts    []struct {
-			Name string
-			Path string `yaml:"mountPath"`
-		} `yaml:"volumeMounts"`
-	}
-	Volumes []struct {
-		Name   string
-		Secret struct {
-			Name string `yaml:"secretName"`
-			Mode int    `yaml:"defaultMode"`
+	for _, file := range []string{"certs/ca.key", "certs/admin/client.key", "backup.snap", "internal/preload/lib/0.so", "bin/dmalloc"} {
+		if !ignored(file) {
+			t.Errorf("%s must be ignored", file)
 		}
 	}
-}
-
-// readObjects returns the objects of a file by their kind and name.
-func (d *deployment) readObjects(file string) map[string]kubernetesObject {
-	objects := map[string]kubernetesObject{}
-	for documents := yaml.NewDecoder(bytes.NewReader(read(d.t, containerFiles+file))); ; {
-		var o kubernetesObject
-		err := documents.Decode(&o)
-		if errors.Is(err, io.EOF) {
-			return objects
+	tracked, err := exec.Command("git", "-C", "../..", "ls-files").Output()
+	if err != nil {
+		t.Skipf("this is not a git checkout: %v", err)
+	}
+	for file := range strings.Lines(".git\n" + string(tracked)) {
+		if file = strings.TrimSpace(file); ignored(file) {
+			t.Errorf("%s must not be ignored", file)
 		}
-		d.check(err)
-		objects[o.Kind+" "+o.Metadata.Name] = o
 	}
-}
-
-// readStatefulSet defines the pods of kubernetes.yaml. secrets has the directory of each Secret.
-func (d *deployment) readStatefulSet(secrets map[string]string) {
-	objects := d.readObjects("kubernetes.yaml")
-	set := objects["StatefulSet dmalloc"]
-	service, spec := objects["Service "+set.Spec.Service], set.Spec.Template.Spec.Containers[0]
-	if set.Spec.Policy != "Parallel" || service.Spec.ClusterIP != "None" || !service.Spec.PublishAll {
-		d.t.Fatal("the pods must start together, and a headless service must publish them before they are ready")
-	}
-	if clients, ok := objects["Service dmalloc-http"]; !ok || clients.Spec.PublishAll {
-		d.t.Error("clients need a service that routes only to ready pods")
-	}
-	if n := objects["PodDisruptionBudget dmalloc"].Spec.MaxUnavailable; n != 1 || set.Spec.Update.Type != "OnDelete" {
-		d.t.Errorf("the disruption budget lets %d pods be unavailable, and updates are of the type %q", n, set.Spec.Update.Type)
-	}
-	if alive := fmt.Sprint(spec.Startup, spec.Liveness); strings.Contains(alive, "cert") || strings.Contains(alive, "https") {
-		d.t.Errorf("an expired certificate would fail the probes %s", alive)
-	}
-	var claims []string
-	for _, claim := range set.Spec.Claims {
-		claims = append(claims, claim.Metadata.Name)
-	}
-	for i := range set.Spec.Replicas {
-		c := d.newPod(fmt.Sprint(set.Metadata.Name, "-", i), set.Spec.Template.Spec, claims, secrets)
-		c.dns = c.name + "." + set.Spec.Service + ".default.svc"
-		d.containers = append(d.containers, c)
-	}
-}
-
-// newPod defines a pod, and creates its volumes with the owners and modes that the kubelet gives them.
-func (d *deployment) newPod(name string, pod kubernetesPod, claims []string, secrets map[string]string) *container {
-	spec := pod.Containers[0]
-	if spec.Args != nil || spec.Security["readOnlyRootFilesystem"] != true {
-		d.t.Fatalf("the test does not implement the container %+v", spec)
-	}
-	c := &container{name: name, command: spec.Command, group: pod.Security.Group,
-		alive: [][]string{spec.Startup.Exec.Command, spec.Liveness.Exec.Command}, ready: spec.Readiness.Exec.Command}
-	fields := map[string]string{"metadata.name": name, "metadata.namespace": "default"}
-	var references []string
-	for _, e := range spec.Env {
-		value := strings.NewReplacer(references...).Replace(e.Value) + fields[e.From["fieldRef"]["fieldPath"]]
-		c.env, references = append(c.env, e.Name+"="+value), append(references, "$("+e.Name+")", value)
-	}
-	source, access := func(volume string) string { return filepath.Join(d.work, name+"-"+volume) }, map[string]string{}
-	for _, claim := range claims {
-		access[claim] = "rw"
-		d.sh(`mkdir -p "$1/lost+found"; chgrp -R $2 "$1"; chmod 2775 "$1"; chmod 2770 "$1"/*`, source(claim), c.group)
-	}
-	for _, v := range pod.Volumes {
-		access[v.Name] = "ro"
-		d.sh(`mkdir -p "$1/..data"; cd "$1"; install -g $3 -m $4 "${2:?no such Secret}"/* ..data; ln -s ..data/* .`,
-			source(v.Name), secrets[v.Secret.Name], c.group, fmt.Sprintf("%o", v.Secret.Mode))
-	}
-	for _, m := range spec.Mounts {
-		c.mounts = append(c.mounts, [3]string{source(m.Name), m.Path, access[m.Name]})
-	}
-	return c
 }

@@ -1,0 +1,107 @@
+//go:build long
+
+package e2e
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+)
+
+func TestCompose(t *testing.T) {
+	inSite(t, func(s *site) {
+		d := newDeployment(s, "compose.yaml")
+		d.engine = d.docker
+		d.install("Docker Compose")
+		d.exercise()
+		d.followUpdate("Update the containers")
+		d.followRestore("Restore the containers")
+	})
+}
+
+// docker is the engine for Compose.
+func (d *deployment) docker(args []string) (script string) {
+	switch line := strings.Join(args, " "); {
+	case line == "compose up --detach --wait":
+		d.readCompose()
+		d.admin = d.containers[0]
+		d.up(d.containers...)
+	case strings.HasPrefix(line, "compose up --detach --wait --force-recreate "):
+		c := d.named(args[len(args)-1])
+		d.down(syscall.SIGTERM, c)
+		d.up(c)
+	case line == "compose down":
+		d.down(syscall.SIGTERM, d.containers...)
+		d.containers = nil
+	case strings.HasPrefix(line, "compose exec -T "):
+		return d.named(args[3]).script(args[4:]...)
+	case strings.HasPrefix(line, "compose exec "): // it wants a terminal, so it cannot read a file
+		return d.named(args[2]).script(args[3:]...) + " </dev/null"
+	case strings.HasPrefix(line, "compose cp "):
+		name, path, _ := strings.Cut(args[2], ":")
+		c := d.named(name)
+		return fmt.Sprintf("cp -r /proc/%d/root%s %s", c.pid, path, args[3])
+	case strings.HasPrefix(line, "volume rm --force ") && d.containers == nil:
+		for _, volume := range args[3:] {
+			d.check(os.RemoveAll(filepath.Join(d.work, volume)))
+		}
+	default:
+		d.t.Fatalf("the test does not implement docker %s", line)
+	}
+	return ""
+}
+
+// readCompose defines the containers of compose.yaml, and creates their volumes.
+func (d *deployment) readCompose() {
+	var file struct {
+		Name     string
+		Services map[string]struct {
+			Environment map[string]string
+			Volumes     []string
+			ReadOnly    bool `yaml:"read_only"`
+			Healthcheck struct{ Test []string }
+
+			Entrypoint, Command, User any
+		}
+		Volumes map[string]any
+	}
+	d.check(yaml.Unmarshal(read(d.t, filepath.Join(d.work, "compose.yaml")), &file))
+	image := d.newRoot()
+	for _, name := range slices.Sorted(maps.Keys(file.Services)) {
+		service := file.Services[name]
+		if !service.ReadOnly || service.Entrypoint != nil || service.Command != nil || service.User != nil || service.Healthcheck.Test[0] != "CMD" {
+			d.t.Fatalf("the test does not implement the service %s: %+v", name, service)
+		}
+		check := strings.Join(service.Healthcheck.Test[1:], " ")
+		if strings.Contains(check, "cert") {
+			d.t.Errorf("the health check must need no certificate: %s", check)
+		}
+		inside := func(line string) probe {
+			return func(c *container) *exec.Cmd { return c.exec(strings.Fields(line)...) }
+		}
+
+		c := &container{deployment: d, name: name, dns: name, ready: inside(check)}
+		c.alive = []probe{inside(strings.Replace(check, "/readyz", "/healthz", 1))}
+		for key, value := range service.Environment {
+			c.env = append(c.env, key+"="+value)
+		}
+		for _, volume := range service.Volumes {
+			parts := strings.Split(volume+":rw", ":")
+			source := filepath.Join(d.work, parts[0])
+			if _, named := file.Volumes[parts[0]]; named { // it begins as a copy of the image's directory
+				source = filepath.Join(d.work, file.Name+"_"+parts[0])
+				d.sh(`[ -d "$2" ] || cp -a "$1" "$2"`, image.path(parts[1]), source)
+			}
+			c.mounts = append(c.mounts, [3]string{source, parts[1], parts[2]})
+		}
+		d.containers = append(d.containers, c)
+	}
+}
