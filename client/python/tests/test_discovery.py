@@ -1,7 +1,6 @@
 """These tests simulate failed, added and removed nodes with proxies, so that they can share one cluster."""
 
 import contextlib
-import dataclasses
 import json
 import socket
 
@@ -97,13 +96,13 @@ def test_the_default_node_is_down(cluster, direct, monkeypatch):
         ours = [node for node in _discovery.local_nodes(first) if node.cluster == direct._transport.cluster]
         assert [node.port - first.port for node in ours] == [1, 2]
         # The shared cluster's ports are not consecutive.
-        second = dataclasses.replace(ours[0], port=int(cluster.addresses[1].split(":")[1]))
+        second = ours[0]._replace(port=int(cluster.addresses[1].split(":")[1]))
         monkeypatch.setattr(_discovery, "local_nodes", lambda _: [second])
         monkeypatch.setattr(dmalloc.heap, "_DEFAULT_NODE", str(first))
         with dmalloc.connect(timeout=PATIENCE) as heap:
             heap.malloc(8).free()
         # A cluster whose node 0 has the next port is not the default one.
-        second = dataclasses.replace(second, port=int(cluster.addresses[0].split(":")[1]))
+        second = second._replace(port=int(cluster.addresses[0].split(":")[1]))
         pytest.raises(dmalloc.Unavailable, dmalloc.connect, timeout=1)
 
 

@@ -6,8 +6,7 @@ import os
 import re
 import ssl
 from collections.abc import Iterable
-from dataclasses import dataclass
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 from urllib.parse import urlsplit
 
 from ._interrupts import pass_interrupt
@@ -16,8 +15,7 @@ from .errors import InvalidArgument, TLSError
 Path: TypeAlias = "str | os.PathLike[str]"
 
 
-@dataclass(frozen=True)
-class Endpoint:
+class Endpoint(NamedTuple):  # unlike a dataclass, it is hashed and compared without running Python code
     host: str
     port: int
     secure: bool

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import os
 import re
 import socket
@@ -63,7 +62,7 @@ def local_nodes(first: Endpoint) -> list[Endpoint]:
             match = re.fullmatch(r"([0-9a-f]{16})-([1-9][0-9]{0,3})\.sock\.lock", path.name)
             if match and _is_locked(path):
                 number = int(match[2])
-                nodes.add(dataclasses.replace(first, port=first.port + number, cluster=match[1], node=number))
+                nodes.add(first._replace(port=first.port + number, cluster=match[1], node=number))
     return sorted(nodes, key=lambda node: node.port)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import re
+import select
 import socket
 import ssl
 import sys
@@ -22,6 +23,7 @@ _MAX_HEAD = 64 << 10
 _RECEIVE = 64 << 10
 _SEND = 1 << 20  # a TLS send returns only when all is written, so its size must fit the silence limit
 _STATUS = re.compile(r"HTTP/1\.([01]) ([1-5][0-9][0-9])(?: .*)?")
+_LENGTH = re.compile("[0-9]{1,18}")
 _CHUNK = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;.*)?")
 # TCP_USER_TIMEOUT in milliseconds, and TCP_RXT_CONNDROPTIME and TCP_MAXRT in seconds. Python lacks some of the names.
 _RETRANSMISSION_LIMIT = {"linux": (18, 8000), "darwin": (0x80, 8), "win32": (5, 8)}
@@ -69,6 +71,9 @@ class Connection:
         self.silence = 5.0  # how long one socket operation may block
         self.deadline = math.inf
         self._socket = sock
+        self._host = str(endpoint)
+        self._timeout: float | None = None  # of the socket, if it is known; setting it takes a system call
+        self._poll: select.poll | None = None  # tells whether the socket is readable; Windows has none
         self._buffer = bytearray()
         self._left: int | None = 0  # in the body or its current chunk; None if it ends with the connection
         self._chunked = False
@@ -88,7 +93,11 @@ class Connection:
         except BaseException:
             sock.close()
             raise
-        return cls(sock, endpoint)
+        connection = cls(sock, endpoint)
+        if hasattr(select, "poll"):
+            connection._poll = select.poll()
+            connection._poll.register(sock, select.POLLIN)
+        return connection
 
     def close(self) -> None:
         self._keep_alive = False
@@ -108,8 +117,10 @@ class Connection:
 
     def still_open(self) -> bool:
         """Report whether the peer has left an idle connection open."""
-        try:
-            self._socket.settimeout(0)
+        if self._poll is not None and not self._poll.poll(0):
+            return True
+        try:  # with TLS, what has arrived may be only a session ticket
+            self._set_timeout(0)
             self._socket.recv(1)
         except OSError as error:
             pass_interrupt(error)
@@ -128,19 +139,22 @@ class Connection:
 
         keep_waiting is asked after each period of silence before the response.
         """
-        lines = [f"{method} {target} HTTP/1.1", f"Host: {self.endpoint}"]
-        lines += [f"{name}: {value}" for name, value in headers.items()]
+        lines = [f"{method} {target} HTTP/1.1\r\nHost: {self._host}", *map(": ".join, headers.items())]
         if method not in ("GET", "HEAD"):
             lines.append(f"Content-Length: {len(body)}")
-        head = "\r\n".join([*lines, "", ""]).encode()
+        head = ("\r\n".join(lines) + "\r\n\r\n").encode()
+
         self._keep_alive = complete = False
-        with suppress(ConnectionError, ssl.SSLError):  # a node that refuses a request does not read its body
-            for part in [head + body] if len(body) <= _RECEIVE else [head, body]:
-                view = memoryview(part)
-                while view:
-                    self._arm()
-                    view = view[self._socket.send(view[:_SEND]) :]
+        try:
+            if len(body) <= _RECEIVE:
+                self._send(head + body)
+            else:
+                self._send(head)
+                self._send(body)
             complete = True
+        except (ConnectionError, ssl.SSLError) as error:  # a node that refuses a request does not read its body
+            pass_interrupt(error)
+
         while True:
             try:
                 response = self._read_head(method)
@@ -152,6 +166,12 @@ class Connection:
                 self._keep_alive &= complete
                 return response
 
+    def _send(self, data: bytes | memoryview) -> None:
+        view = memoryview(data)
+        while view:
+            self._arm()
+            view = view[self._socket.send(view[:_SEND]) :]
+
     def _read_head(self, method: str) -> tuple[int, dict[str, str]]:
         status = 100
         while status < 200:
@@ -161,7 +181,10 @@ class Connection:
                 raise ProtocolError(f"the response is not HTTP: {first[:40]!r}")
             status = int(match[2])
             persistent = match[1] == "1"
-        headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
+        headers = {}
+        for line in lines:
+            name, _, value = line.partition(":")
+            headers[name.lower()] = value.strip()
         length = headers.get("content-length")
         self._left, self._chunked, self._trailers = 0, False, False
         if method == "HEAD" or status in (204, 304):
@@ -170,7 +193,7 @@ class Connection:
             self._chunked = True
         elif length is None:
             self._left = None
-        elif re.fullmatch("[0-9]{1,18}", length):
+        elif _LENGTH.fullmatch(length):
             self._left = int(length)
         else:
             raise ProtocolError(f"the response has an invalid Content-Length: {length[:40]!r}")
@@ -200,6 +223,11 @@ class Connection:
         return data
 
     def read_all(self) -> bytes:
+        if self._left == len(self._buffer) and not self._chunked:  # a small body arrives with the head
+            body = bytes(self._buffer)
+            self._buffer.clear()
+            self._left = 0
+            return body
         return b"".join(iter(self.read_some, b""))
 
     def read_into(self, view: memoryview) -> None:
@@ -241,4 +269,10 @@ class Connection:
         timeout = min(self.silence, self.deadline - time.monotonic())
         if timeout <= 0:
             raise TimeoutError("timed out")
+        if timeout != self._timeout:
+            self._set_timeout(timeout)
+
+    def _set_timeout(self, timeout: float) -> None:
+        self._timeout = None  # an interrupt must not leave the two different
         self._socket.settimeout(timeout)
+        self._timeout = timeout

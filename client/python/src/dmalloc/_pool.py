@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import math
 import random
@@ -15,7 +14,7 @@ from collections.abc import Callable
 from . import _discovery, _fork
 from ._config import Endpoint
 from ._http import Connection
-from ._interrupts import Flag, Task, suppress
+from ._interrupts import Flag, Task, pass_interrupt, suppress
 from ._survey import Survey
 from .errors import Closed, from_json
 
@@ -91,7 +90,7 @@ class Pool:
         nodes = _discovery.parse_origins(origins, self._secure)
         if self._learns and nodes:
             before, new = self.candidates, [node for node in dict.fromkeys(nodes) if node not in self.given]
-            self.candidates = [dataclasses.replace(node, cluster=self._cluster) for node in new]
+            self.candidates = [node._replace(cluster=self._cluster) for node in new]
             for removed in set(before) - set(self.candidates):
                 self.failed(removed)
 
@@ -187,13 +186,15 @@ class Pool:
         return connection
 
     def _take_idle(self, endpoint: Endpoint) -> Connection | None:
-        with suppress(LookupError):
-            while True:
+        while True:
+            try:
                 connection, since = self._idle[endpoint].pop()
-                if time.monotonic() - since < _IDLE_TIME and connection.still_open():
-                    return connection
-                connection.close()
-        return None
+            except LookupError as error:
+                pass_interrupt(error)
+                return None
+            if time.monotonic() - since < _IDLE_TIME and connection.still_open():
+                return connection
+            connection.close()
 
     def give_back(self, connection: Connection, last_resort: bool = False) -> None:
         """Keep a connection whose exchange has ended normally. Any other connection is just closed."""

@@ -75,8 +75,10 @@ class Response:
     connection: Connection | None = None  # of a stream; the caller closes it
 
     def json(self) -> Any:
-        with suppress(ValueError):
-            return json.loads(self.body) if self.body else None
+        try:
+            return json.loads(self.body.decode()) if self.body else None
+        except ValueError as error:
+            pass_interrupt(error)
         raise errors.Error(f"the response is not JSON: {self.body[:80]!r}; check the nodes' addresses")
 
     def error(self) -> errors.Error:
@@ -124,7 +126,7 @@ class Transport:
         with suppress(OSError, errors.Error):
             connection, headers = self.pool.take(node, timeout, fresh=False), self._headers(None)
             connection.silence, connection.deadline = timeout, time.monotonic() + timeout
-            reply = self._exchange(connection, "GET", "/v1/origins", headers, b"", False, None, cancel or Flag(), None)
+            reply = self._exchange(connection, "GET", "/v1/origins", headers, b"", False, None, cancel, None)
             self.pool.learn(reply.json())
 
     def fenced(self, concurrent: bool = False) -> Transport:
@@ -230,8 +232,7 @@ class Transport:
             started = time.monotonic()
             limit = max(min(limit, deadline - started), 0.01)
             silence = max(limit, deadline - started) if repeat is Repeat.NEVER else limit  # it has only one chance
-            # The node gives up first, so that its explanation arrives.
-            timeout = None if slow or stream else _wire.duration(min(0.8 * silence, _MAX_ATTEMPT), "timeout")
+            timeout = None if slow or stream else _node_timeout(silence)
             target = _wire.target(path, {"timeout": timeout, **(query or {})})
             connection = None
             try:
@@ -242,9 +243,7 @@ class Transport:
                     connection.deadline = math.inf
                 alive = functools.partial(self.with_timeout(limit)._is_alive, node, cancel) if long else None
                 fields |= key.headers() if key else {}
-                response = self._exchange(
-                    connection, method, target, fields, body, stream, into, cancel or Flag(), alive
-                )
+                response = self._exchange(connection, method, target, fields, body, stream, into, cancel, alive)
                 if generation is not None and _GENERATION.lower() in response.headers:
                     generation[_GENERATION] = response.headers[_GENERATION.lower()]
                     fields |= generation
@@ -335,9 +334,9 @@ class Transport:
             headers["Cluster-Id"] = self.cluster
         if handle := pager_call.get():
             headers["Pager-Call"] = handle
-        for name, value in headers.items():
-            if not value.isprintable():
-                raise errors.InvalidArgument(f"the value for the header {name} has control characters; remove them")
+        if not "".join(headers.values()).isprintable():
+            name = next(name for name, value in headers.items() if not value.isprintable())
+            raise errors.InvalidArgument(f"the value for the header {name} has control characters; remove them")
         return headers
 
     def _exchange(
@@ -349,12 +348,13 @@ class Transport:
         body: bytes | memoryview,
         stream: bool,
         into: memoryview | None,
-        cancel: Flag,
+        cancel: Flag | None,
         keep_waiting: Callable[[], bool] | None,
     ) -> Response:
         try:
-            cancel.callbacks.add(connection.interrupt)
-            _check_cancel(cancel, method)
+            if cancel is not None:
+                cancel.callbacks.add(connection.interrupt)
+                _check_cancel(cancel, method)
             response = Response(*connection.exchange(method, target, headers, body, keep_waiting))
             if response.status >= 300 or not stream and into is None:
                 response.body = connection.read_all()
@@ -368,14 +368,21 @@ class Transport:
             connection.close()  # this also tells the node that nobody is waiting
             raise
         finally:
-            cancel.callbacks.discard(connection.interrupt)
+            if cancel is not None:
+                cancel.callbacks.discard(connection.interrupt)
         if response.connection is None:
-            if cancel.is_set():  # the callback may still run
+            if cancel is not None and cancel.is_set():  # the callback may still run
                 connection.close()
             self.pool.give_back(connection)
         if response.status >= 300:
             raise response.error()
         return response
+
+
+@functools.lru_cache(maxsize=16)
+def _node_timeout(silence: float) -> str:
+    """Return the ?timeout= of an attempt. The node gives up first, so that its explanation arrives."""
+    return _wire.duration(min(0.8 * silence, _MAX_ATTEMPT), "timeout")
 
 
 def _check_cancel(cancel: Flag | None, what: str) -> None:

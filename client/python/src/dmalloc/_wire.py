@@ -6,6 +6,7 @@ import base64
 import json
 import math
 import operator
+import re
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any, TypeAlias
@@ -18,6 +19,8 @@ Duration: TypeAlias = "float | timedelta"
 # Any object with the buffer protocol. Python has no type for that before 3.12.
 Buffer: TypeAlias = Any
 
+_UNRESERVED = re.compile(r"[A-Za-z0-9_.~-]*")
+
 
 def utf8(text: str) -> bytes:
     if not isinstance(text, str):
@@ -28,28 +31,34 @@ def utf8(text: str) -> bytes:
         raise InvalidArgument("cannot send text that contains an unpaired surrogate; use bytes instead") from None
 
 
+def _escape(text: str) -> str:
+    plain = type(text) is str and _UNRESERVED.fullmatch(text)  # this takes a fraction of the time of `quote`
+    return text if plain else quote(utf8(text), safe="")
+
+
 def path(route: str, *segments: str) -> str:
     """Append segments to a route, so that each remains one segment whatever it contains."""
     for segment in segments:
         if segment == "":
             raise InvalidArgument(f"cannot use an empty name or key in {route}; give at least one character")
-        route += "/" + ("%2E" * len(segment) if segment in (".", "..") else quote(utf8(segment), safe=""))
+        route += "/" + ("%2E" * len(segment) if segment in (".", "..") else _escape(segment))
     return route
 
 
 def target(route: str, query: Mapping[str, object]) -> str:
     """Append the parameters that are not None."""
-    pairs = [
-        f"{name}={quote(utf8(json.dumps(value) if isinstance(value, bool) else str(value)), safe='')}"
-        for name, value in query.items()
-        if value is not None
-    ]
-    return f"{route}?{'&'.join(pairs)}" if pairs else route
+    separator = "?"
+    for name, value in query.items():
+        if value is not None:
+            text = json.dumps(value) if isinstance(value, bool) else _escape(str(value))
+            route += f"{separator}{name}={text}"
+            separator = "&"
+    return route
 
 
 def dumps(value: object) -> bytes:
     try:
-        text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain)
+        text = _ENCODER.encode(value)
     except ValueError as error:
         pass_interrupt(error)
         raise InvalidArgument(f"cannot encode the value as JSON: {error}; store it as text or bytes") from None
@@ -65,8 +74,14 @@ def _plain(value: Any) -> object:
     raise TypeError(f"cannot encode {type(value).__name__} as JSON; use None, bool, int, float, str, list or dict")
 
 
+# json.dumps would build one for each call.
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain)
+
+
 def _check_field_names(value: object) -> None:
     """Refuse what json.dumps would silently turn into a string."""
+    if isinstance(value, (str, int, float)):  # the check for a Mapping is slow
+        return
     if isinstance(value, (list, tuple)):
         for item in value:
             _check_field_names(item)
