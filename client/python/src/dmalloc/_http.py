@@ -21,7 +21,8 @@ from ._interrupts import is_interrupt, pass_interrupt, suppress
 
 _MAX_HEAD = 64 << 10
 _RECEIVE = 64 << 10
-_SEND = 1 << 20  # a TLS send returns only when all is written, so its size must fit the silence limit
+# On a slow link, a send must end within the silence limit, and so must the departure of what it has left in the kernel.
+_SEND = 128 << 10
 _STATUS = re.compile(r"HTTP/1\.([01]) ([1-5][0-9][0-9])(?: .*)?")
 _LENGTH = re.compile("[0-9]{1,18}")
 _CHUNK = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;.*)?")
@@ -43,6 +44,13 @@ def _detect_dead_peer(sock: socket.socket) -> None:
     for option, value in options:
         with suppress(OSError):  # without an option, the request's timeout still applies
             sock.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+def _limit_unsent(sock: socket.socket) -> None:
+    """Keep the kernel from queuing megabytes. The time until they have left would look like the node's silence."""
+    if hasattr(socket, "TCP_NOTSENT_LOWAT"):
+        with suppress(OSError):  # then a request on a slow link may be sent more than once
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _SEND)
 
 
 def _connect(endpoint: Endpoint, timeout: float) -> socket.socket:
@@ -87,6 +95,7 @@ class Connection:
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             _detect_dead_peer(sock)
+            _limit_unsent(sock)
             if endpoint.secure:
                 assert tls is not None
                 sock = tls.wrap_socket(sock, server_hostname=endpoint.host)
