@@ -130,9 +130,9 @@ var errRecalled = errors.New("the transaction has already committed")
 // transact runs a transaction in three steps: it commits, turns a failure into the caller's error, and completes the result.
 //
 // A repetition usually rebuilds the first call's result from the replies that the companies have stored. In three cases it
-// cannot: the attempts are too many to replay, the result has versions of keys, or an address is in a spanning allocation. The
-// last two may depend on reads, whose replies are not stored. In these cases transact pins (stores) the result in the directory,
-// from where a repetition can recall it.
+// cannot: the attempts are too many to replay, the result has versions of keys that are in no stored reply, or an address is in
+// a spanning allocation, which takes a read to find out. In these cases transact pins (stores) the result in the directory, from
+// where a repetition can recall it.
 func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult, err error) {
 	// commitOnce derives each attempt's client ID from id, so all repetitions must use the same one.
 	id := idempotency.NewID()
@@ -200,7 +200,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		return transactResult{}, err
 	}
 
-	tx.fillVersions(out.Results)
+	versionsStored := tx.fillVersions(out.Results)
 	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changedCompanies()}
 	if !idempotency.CanPin(caller{h}) { // there is no key, or the cluster's format is too old to store results
 		return out, nil
@@ -208,7 +208,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 
 	// Store a result that a repetition could not reproduce. If another repetition has stored one first, that one counts.
 	reportsVersion := func(x TxChange) bool { return x.Kind == TxPut || x.Kind == TxIncrement }
-	if attempts > maxReplayedAttempts || spanned || slices.ContainsFunc(t.Do, reportsVersion) {
+	if attempts > maxReplayedAttempts || spanned || (slices.ContainsFunc(t.Do, reportsVersion) && !versionsStored) {
 		soon, cancel := rpc.WithTimeout(ctx, caller{h}, resultWait)
 		defer cancel()
 		first, err := idempotency.PinResult(soon, caller{h}, func() (transactResult, error) { return out, nil })
@@ -223,9 +223,13 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 // has set. Its earlier keys have the preceding numbers: if it has set three keys and reports 12, they have 10, 11 and 12.
 //
 // Without that report, as in data format 5, the key is read back. If its value has been changed since, its version is unknown.
-func (tx *Tx) fillVersions(results []TxResult) {
+//
+// stored reports whether a repetition is sure to find the same versions. That takes a single company, whose stored reply to the
+// commit has the report, and items that depend on no read.
+func (tx *Tx) fillVersions(results []TxResult) (stored bool) {
 	tx.h.steps.mu.Lock()
 	newest := maps.Clone(tx.h.steps.lastVersion)
+	stored = len(tx.h.steps.logged) == 1 && !tx.h.steps.readsKeys
 	tx.h.steps.mu.Unlock()
 
 	reported := map[int]uint64{} // by index in tx.items
@@ -246,19 +250,26 @@ func (tx *Tx) fillVersions(results []TxResult) {
 		if r.Version != 0 {
 			continue
 		}
-		stored, err := tx.h.keys.ReadKey(tx.ctx, x.company, x.Key)
-		unchanged := err == nil && stored.Kind == x.Value && string(stored.Data) == string(x.Data) // x.Value is the value's kind
+		stored = false
+		now, err := tx.h.keys.ReadKey(tx.ctx, x.company, x.Key)
+		unchanged := err == nil && now.Kind == x.Value && string(now.Data) == string(x.Data) // x.Value is the value's kind
 		if unchanged {
-			r.Version = stored.Version
+			r.Version = now.Version
 		}
 	}
+	return stored
 }
 
 // fill adds the checks and changes of t to an empty transaction.
 func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
+	var absent []kv.Key // the keys that must not exist
 	for i, c := range t.If {
-		if err := tx.check(c); err != nil {
+		key, err := tx.check(c)
+		if err != nil {
 			return nil, fmt.Errorf("if[%d]: %w", i, err)
+		}
+		if key.Schema != nil && c.Version == NoVersion {
+			absent = append(absent, key)
 		}
 	}
 
@@ -282,33 +293,43 @@ func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 		}
 		results = append(results, r)
 	}
+
+	// A dropped table has no keys, so it would pass these checks although a new table of that name has the key. The checks of the
+	// tables come last, because stored refusals identify a check by its position.
+	for _, key := range absent {
+		tx.h.keys.Tx(tx).RequireTable(key)
+	}
 	return results, nil
 }
 
-// check adds a check. It reads no data, because every repetition must build the same transaction.
-func (tx *Tx) check(c TxCheck) error {
+// check adds a check, and returns its key if it has one. It reads no data, because every repetition must build the same
+// transaction.
+func (tx *Tx) check(c TxCheck) (key kv.Key, err error) {
 	if c.Lock != "" {
-		return tx.h.RequireLock(tx, c.Lock, c.Token)
+		return key, tx.h.RequireLock(tx, c.Lock, c.Token)
 	}
 	if c.Table != "" {
 		// Encode the key as the table stores it, and add a check of its version.
-		return tx.h.keys.WithTable(tx, c.Table, func(s *kv.Schema) error {
+		err = tx.h.keys.WithTable(tx, c.Table, func(s *kv.Schema) error {
 			b, err := s.KeyCodec.Parse(c.Key)
 			if err != nil {
 				return err
 			}
 			full, err := s.StoredKey(kv.SpaceKeys, b)
 			if err == nil {
+				key = kv.Key{Store: &tx.h.keys, Schema: s, Stored: full}
 				tx.h.keys.Tx(tx).CheckKey(s.CompanyOf(full), full, c.Version)
 			}
 			return err
 		})
+		return key, err
 	}
 	if len(c.Data) == 0 || len(c.Data) > message.MaxData {
-		return message.Errorf(message.InvalidArgument, "cannot compare %d bytes: the size must be between 1 and %d", len(c.Data), message.MaxData)
+		return key, message.Errorf(message.InvalidArgument,
+			"cannot compare %d bytes: the size must be between 1 and %d", len(c.Data), message.MaxData)
 	}
 	tx.add(message.Item{Kind: message.CheckBytes, Size: uint64(len(c.Data)), Data: c.Data}, c.Address)
-	return nil
+	return key, nil
 }
 
 // change adds one change. a is its resolved address.
@@ -345,6 +366,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		}
 	case TxPut:
 		var row TableRow
+		earlier := len(tx.items)
 		if x.TTL == 0 {
 			row, err = tx.h.TablePut(tx, x.Table, x.Key, x.Data, AnyVersion)
 		} else {
@@ -352,7 +374,11 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		}
 		r = TxResult{Key: row.Key}
 
-		// A put into a content-addressed table sets no key if the content is already stored.
+		// A put into a content-addressed table reads its key, and does not set it if the content is already stored.
+		isRead := func(y txItem) bool { return y.Kind == message.CheckKey && !slots.IsMarker(y.Key) }
+		if slices.ContainsFunc(tx.items[earlier:], isRead) {
+			tx.h.steps.readsKeys = true
+		}
 		if last := len(tx.items); last > 0 && tx.items[last-1].Kind == message.SetKey {
 			r.item = last
 			tx.h.steps.awaitParts = true // wait for all companies, because their replies have the keys' new versions

@@ -52,6 +52,7 @@ type txSteps struct {
 	// Options, which commitOnce's build function may set.
 	inOrder    bool // use base's sequence numbers, so that a company refuses a delayed message after base's later requests
 	awaitParts bool // the commit waits for all companies, whose replies have the versions of keys
+	readsKeys  bool // the items depend on reads, so a repetition may build others
 }
 
 type stepKey struct {

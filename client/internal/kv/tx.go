@@ -171,6 +171,13 @@ func (tx *Tx) add(c message.CompanyID, x message.Item) {
 	tx.log.Append(c, x)
 }
 
+// RequireTable makes the commit fail if the table of a key is dropped. It ignores a namespace, whose marker it would have to read.
+func (tx *Tx) RequireTable(k Key) {
+	if k.Schema.Pager == nil {
+		tx.checkMarker(k.Schema.CompanyOf(k.Stored), k.Schema)
+	}
+}
+
 // checkMarker makes the commit fail if a table that the transaction uses is dropped or becomes read-only.
 func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 	marker := s.MarkerKey()
