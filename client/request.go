@@ -92,6 +92,13 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 
 	r := h.request(ctx, company, m)
 	defer r.close()
+	if command := r.commandFence(); command != nil && r.outcome.logged {
+		defer func() {
+			if end.mayBeApplied {
+				command.NoteChange()
+			}
+		}()
+	}
 	addNameChecks(r.intent.lookups, m) // if an address came from a name, the company must check that name
 	if h.cfg.Near && m.Op == message.READ && h.homeOwns(company) {
 		r.route.nearby = h.cfg.Home
@@ -257,7 +264,7 @@ func (r *request) fenced(err error) result {
 	if r.mayBeApplied() {
 		err = multistep.Interrupted(err, multistep.OutcomeUnknown) // the text must not say that nothing was changed
 	}
-	return result{m: r.m.Fail(err), outdated: outdated}
+	return result{m: r.m.Fail(err), mayBeApplied: r.mayBeApplied(), outdated: outdated}
 }
 
 // runConfined sends a request that the user has confined to one node. It reports whether it was such a request, and has ended.

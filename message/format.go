@@ -73,6 +73,7 @@ const (
 	ZonesFormat              = 8 // ADMIT, BOOT and RESOURCES record Node.Zone, and the initial placement follows zones and hosts
 
 	AccessByNameFormat = 9 // a request may have NameChecks
+	BasisFormat        = 9 // a keyed request can carry its lookups, which a node of an older release would ignore
 	CallerFormat       = 9 // requests carry their Caller, and a company checks the access to protected memory when it applies them
 	HostPackingFormat  = 9 // a packed table starts in one of the companies that share their hosts, even if their owners differ
 )

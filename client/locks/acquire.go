@@ -13,6 +13,7 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/basis"
 	"dmalloc/internal/command/hold"
 	"dmalloc/message"
 )
@@ -20,7 +21,7 @@ import (
 // An acquisition sends one kind of request: a CHANGE that sets the lock's key if that is absent. The value includes an ID of the
 // acquisition, so a read of the lock shows whether a request without a reply has taken it. The functions form layers:
 //
-//	runKeyed         only with an idempotency key: stores the outcome of run, so that a retry gets the same one
+//	runKeyed         only with an idempotency key: makes sure that a retry gets the same outcome
 //	run              waits for the lock, and makes one last try when the wait is over
 //	wait (queue.go)  calls try whenever it is this caller's turn, and the lock may be free
 //	try              sends the request and, if it is refused, reads who holds the lock
@@ -90,6 +91,8 @@ type acquisition struct {
 	// sawFree is set by wait when the change feed has reported a release. The next request then allows no delay, so that it goes
 	// ahead of the requests that the leader has queued.
 	sawFree bool
+	// wonAtOnce is set by try if the request with the first number has got the lock.
+	wonAtOnce bool
 }
 
 // run waits for the lock, unless the options say NoWait. If the wait is over, it makes a last attempt, whose error names the holder.
@@ -111,44 +114,63 @@ type outcome struct {
 
 // runKeyed runs an acquisition that has an idempotency key, and gives all its attempts one outcome, which the directory stores.
 // The company's stored replies cannot do that alone, because the number of requests that an attempt sends depends on when the
-// lock is released.
+// lock is released, and because a restore discards them.
+//
+// Neither reason applies if the very first request wins the lock, and the acquisition has a basis, which no retry can use after a
+// restore. Every attempt then gets that request's stored reply, so the directory is not needed.
 func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 	a.store = idempotency.Subkey(a.store, "lock") // gives the requests below a sequence of numbers of their own
 	a.keyed = true
 	a.request = binary.LittleEndian.Uint64(a.store.Key().ID[:]) // the same in all attempts, so each recognizes the others' lock
 
-	// first is the outcome of the attempt that finished first. Recall looks for it in the directory. If there is none, PinResult
-	// runs this attempt and stores its outcome, unless another attempt has been faster; it returns the one that is stored.
-	first, found, err := idempotency.Recall[outcome](ctx, a.store, idempotency.ResultLabel)
-	if !found && err == nil {
-		var won uint64 // the token that this attempt has got, if any
-		first, err = idempotency.PinResult(ctx, a.store, func() (outcome, error) {
-			got, err := a.run(ctx)
-			if message.CodeOf(err) == message.Taken { // the lock is held, and the wait is over
-				got, err = a.withdraw(ctx)
-			}
-			if errors.Is(err, errWithdrawn) {
-				return outcome{Info: cmp.Or(a.heldBy, Info{Name: a.name}), Refused: true}, nil
-			}
-			won = got.Token
-			return outcome{Info: got}, err
-		})
-
-		// If another attempt has stored a different outcome first, no caller knows of this attempt's lock, so release it.
-		overruled := first.Refused || first.Token != won
-		if won != 0 && idempotency.IsCertain(err) && overruled { // after an uncertain error, this attempt's outcome may be the stored one
-			const release = true
-			a.abandon(release)
+	// An earlier attempt may have finished. Asking only saves time, because attempts may also run concurrently.
+	based := basis.From(ctx)
+	if based == nil || based.Retry {
+		first, found, err := idempotency.Recall[outcome](ctx, a.store, idempotency.ResultLabel)
+		if found || err != nil {
+			return first.result(err)
 		}
 	}
 
+	own, err := a.decide(ctx)
+	if based != nil && a.wonAtOnce {
+		return own.result(err)
+	}
+
+	// Store this attempt's outcome, unless another attempt has been faster. first is the one that is stored.
+	first, err := idempotency.PinResult(ctx, a.store, func() (outcome, error) { return own, err })
+
+	// If another attempt has stored a different outcome first, no caller knows of this attempt's lock, so release it.
+	won := !own.Refused && own.Token != 0
+	overruled := first.Refused || first.Token != own.Token
+	if won && idempotency.IsCertain(err) && overruled { // after an uncertain error, this attempt's outcome may be the stored one
+		const release = true
+		a.abandon(release)
+	}
+	return first.result(err)
+}
+
+// decide runs one attempt at a keyed acquisition, until it has the lock or has made sure that no other attempt will take it.
+func (a *acquisition) decide(ctx context.Context) (outcome, error) {
+	got, err := a.run(ctx)
+	if message.CodeOf(err) == message.Taken { // the lock is held, and the wait is over
+		got, err = a.withdraw(ctx)
+	}
+	if errors.Is(err, errWithdrawn) {
+		return outcome{Info: cmp.Or(a.heldBy, Info{Name: a.name}), Refused: true}, nil
+	}
+	return outcome{Info: got}, err
+}
+
+// result converts o, and the error that came with it, to the result of AcquireLock.
+func (o outcome) result(err error) (Info, error) {
 	switch {
 	case err != nil:
 		return Info{}, err
-	case first.Refused:
-		return Info{}, &HeldError{first.Info}
+	case o.Refused:
+		return Info{}, &HeldError{o.Info}
 	}
-	return first.Info, nil
+	return o.Info, nil
 }
 
 // errWithdrawn means that some attempt at a keyed request has given up.
@@ -193,6 +215,7 @@ func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 		a.sawFree = false
 		reply, ok, err := changeWithin(ctx, a.store, delay, key, kv.NoVersion, set)
 		if ok {
+			a.wonAtOnce = a.keyed && a.store.RequestsIssued() == 1
 			return a.won(reply.ChangeReply().Version, sent), nil
 		}
 		if err != nil {

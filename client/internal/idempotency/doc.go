@@ -5,7 +5,7 @@
 //
 //   - What a request looks up before its commit point (a name, a table, a snapshot ID) is pinned: the directory stores the
 //     first result under the key, and retries use that one ([Pin], [PinLookup]). The directory refuses them once the company
-//     that a pinned address or table uses has been restored or recovered.
+//     that a pinned address or table uses has been restored or recovered. A request may carry its tables instead (package basis).
 //   - After a remembered refusal, only the refusal decides whether another message is sent. A fresh read never does.
 //   - Steps that must run again in each attempt, such as holding companies for a snapshot, are sent without the key ([Unkeyed]).
 //

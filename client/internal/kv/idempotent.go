@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/basis"
 	"dmalloc/message"
 )
 
@@ -21,14 +22,17 @@ import (
 const impossibleVersion = math.MaxUint64 - 1
 
 // pinnedSchema returns the table as it was at the request's first attempt. A table that is dropped and created again places its
-// keys in other companies, which would not recognise a repetition.
+// keys in other companies, which would not recognise a repetition. The definition comes from the request's basis if that has
+// it, and otherwise from the directory.
 func (st *Store) pinnedSchema(ctx context.Context, name string) (*Schema, error) {
 	if d, ok := st.Key().Tables.Load(name); ok { // this process has already pinned the table
 		return st.findSchema(d.(*message.Directory), name)
 	}
 
 	d := new(message.Directory) // has only this table, or none if it did not exist
-	if message.IsName(name) {   // no table can have an invalid name
+	if t := basis.From(ctx).Table(name); t != nil {
+		d.Tables = []message.Table{*t}
+	} else if message.IsName(name) { // no table can have an invalid name
 		// The directory records the table's present definition under the key, or returns the one that it has recorded before.
 		a, err := idempotency.Record(scope.Without(ctx), st, "table "+name, message.RecordTable, []byte(name), nil)
 		if err == nil {

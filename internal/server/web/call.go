@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"dmalloc/internal/command/basis"
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/command/multistep"
@@ -34,6 +35,7 @@ type Call struct {
 	Timeout    time.Duration // from ?timeout=, or the route's default
 	sums       []checksum    // from the digest headers; the body must match them
 	keyed      Heap          // the first heap that was bound to the Idempotency-Key, for lookups; nil without a key
+	basis      *basis.Basis  // from the header Idempotency-Basis; nil if the request has none
 	began      time.Time
 	Undo       func() // a typed handler may set it; it runs if a successful response cannot be delivered
 

@@ -30,7 +30,8 @@
 //
 // With an Idempotency-Key, a change can be retried safely at any node (idempotency.go). A hash of the key, method, path and
 // arguments is the client id under which the cluster stores the result, so a key that is reused for a different request does not
-// get the first result. A route that cannot store a key refuses it, because the sender relies on it.
+// get the first result. A route that cannot store a key refuses it, because the sender relies on it. A sender can save the
+// directory's log entries with an Idempotency-Basis (basis.go).
 //
 // Streams have their own limit, and their connections do not count towards the connection limit. With TLS, nodes also speak HTTP/2,
 // so one connection carries all streams of a browser. Close stops the goroutines of net/http and of the features, and waits for them.

@@ -34,6 +34,8 @@ type Heap interface {
 	Named(ctx context.Context, name string) (message.Addr, error) // NotAllocated if no allocation has the name
 	// Directory returns the cluster's metadata. The server takes the nodes' HTTP addresses from it.
 	Directory(ctx context.Context) (*message.Directory, error)
+	// Decided is Directory with a linearizable read.
+	Decided(ctx context.Context) (*message.Directory, error)
 	// Idempotent returns a view of the heap that sends its next request as the first request of the client id. The cluster applies that
 	// request only once, however often it is retried.
 	Idempotent(id message.ClientID, a client.Attempt) Heap

@@ -60,6 +60,9 @@ func (c *Call) checkHeaders() error {
 		return message.Errorf(message.InvalidArgument,
 			"%s has no effect without an Idempotency-Key; nothing was changed; send both headers", ageHeader)
 	}
+	if err := c.checkBasisHeader(); err != nil {
+		return err
+	}
 	return c.checkBodyHeaders()
 }
 

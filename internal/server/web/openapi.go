@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/command/basis"
 	"dmalloc/internal/server/web/internal/jsonschema"
 	"dmalloc/message"
 )
@@ -146,6 +147,11 @@ func headerParameters(rt *Route) (all []object) {
 			"a random string. A retry with the same key is applied only once")
 		add(ageHeader, object{"type": "number", "minimum": 0, "maximum": maxAge},
 			"the seconds since the first attempt with this Idempotency-Key, and 0 in that attempt. A retry whose result may have been evicted then always fails with too_old")
+	}
+	if rt.Basis {
+		add(basisHeader, object{"type": "string", "minLength": 1, "maxLength": basis.MaxText},
+			"none, or the value of this header in an earlier response, which saves a round trip. It must be the same in all attempts. "+
+				"If a response has the value outdated, nothing was changed: send the request again with a new key, and with none")
 	}
 	if rt.issuesReceipts() {
 		add(receiptHeader, object{"type": "string", "enum": []string{"yes"}},

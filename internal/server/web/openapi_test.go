@@ -50,7 +50,7 @@ func TestDescriptionIsComplete(t *testing.T) {
 			in[p.In]++
 		}
 		headers := 0
-		for _, takes := range []bool{rt.Keyed, rt.Keyed, rt.Ranged, rt.issuesReceipts()} {
+		for _, takes := range []bool{rt.Keyed, rt.Keyed, rt.Basis, rt.Ranged, rt.issuesReceipts()} {
 			if takes {
 				headers++
 			}

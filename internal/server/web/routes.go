@@ -41,6 +41,7 @@ type Route struct {
 	Keyed        bool   // it takes an Idempotency-Key
 	DirectoryKey bool   // the directory, not a company, remembers that key, which requires data format 6
 	RegisterKey  bool   // the key belongs to a register write; see Heap.CanRemember
+	Basis        bool   // it takes an Idempotency-Basis, so its handler makes the change inside Call.OnBasis
 	Unkeyed      string // why it takes no key, for a method other than GET
 	CheckWith    string // the request that shows whether it was applied, if a retry without a key could apply it twice
 

@@ -274,6 +274,8 @@ func (h *stubHeap) WatchKeys(_ context.Context, table string, _ client.WatchOpti
 	return nil, message.Errorf(message.Missing, "table %s does not exist", table)
 }
 
+func (h *stubHeap) Decided(ctx context.Context) (*message.Directory, error) { return h.Directory(ctx) }
+
 func (h *stubHeap) Directory(context.Context) (*message.Directory, error) {
 	return &message.Directory{}, nil
 }

@@ -119,7 +119,7 @@ type Config struct {
 	// Allowance, if not nil, returns the time that a slow cluster adds to default timeouts.
 	Allowance func() time.Duration
 	// Directory returns the node's copy of the directory. If that copy's Generations are less than the argument, it first tries
-	// to update the copy. If Directory is nil, the header Heap-Generation is ignored.
+	// to update the copy. If Directory is nil, the headers Heap-Generation and Idempotency-Basis are ignored.
 	Directory func(generations uint64) *message.Directory
 	// DropReply implements the injected fault `drop replies`. It is called for each request that may change something. If it
 	// returns true, the request is served, but its connection is closed without a response. It may be nil.

@@ -139,6 +139,7 @@ func lockRoutes() []web.Route {
 			Scope:   web.ScopeFull,
 			Role:    message.ReadWrite,
 			Keyed:   true,
+			Basis:   true,
 			Body:    []input.Field{lockTTL, lockWait, lockHolder},
 			Status:  http.StatusOK,
 			Codes:   []message.Code{message.Taken, message.OutOfMemory, message.Unsupported},
@@ -222,7 +223,11 @@ func acquireLock(ctx context.Context, c *web.Call, h Heap, o client.LockOptions)
 		defer context.AfterFunc(c.Stopping(), cancel)() // ends the wait when the server shuts down
 	}
 
-	l, err := h.AcquireLock(ctx, c.Vars[0], o)
+	var l client.LockInfo
+	err := c.OnBasis(ctx, nil, func(ctx context.Context) (err error) {
+		l, err = h.AcquireLock(ctx, c.Vars[0], o)
+		return err
+	})
 	if message.CodeOf(err) == message.Canceled && c.Stopping().Err() != nil {
 		err = web.ErrStopping
 	}

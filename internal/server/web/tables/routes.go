@@ -147,6 +147,7 @@ func tableRoutes() []web.Route {
 			Scope:       web.ScopeFull,
 			Role:        message.ReadWrite,
 			Keyed:       true,
+			Basis:       true,
 			Versioned:   true,
 			Query:       []web.Param{{Name: "ttl", About: input.TTLAbout}},
 			RawBody:     true,
@@ -165,6 +166,7 @@ func tableRoutes() []web.Route {
 			Scope:     web.ScopeFull,
 			Role:      message.ReadWrite,
 			Keyed:     true,
+			Basis:     true,
 			Versioned: true,
 			Status:    http.StatusNoContent,
 			Codes:     []message.Code{message.Missing, message.Conflict},
@@ -286,21 +288,26 @@ func beginValue(c *web.Call, row client.TableRow, n int) {
 // changeValue changes the value in the path under the request's preconditions. c.Change turns them into the version that the
 // value must have, and passes it to apply. It calls Read if it needs the current version for that, and may call apply more than
 // once.
-func changeValue(ctx context.Context, c *web.Call, apply func(ifVersion uint64) error) error {
-	return c.Change(ctx, web.ConditionalChange{
-		Kind:      "value",
-		Apply:     apply,
-		VersionOf: versionOfTag,
-		Read: func() (r web.Resource, err error) {
-			skip := writerFunc(func([]byte) (int, error) { return 0, errSkipValue })
-			begin := func(row client.TableRow) { r = valueResource(row) }
-			_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], begin, skip)
-			if errors.Is(err, errSkipValue) {
-				err = nil
-			}
-			return r, err
-		},
+func changeValue(ctx context.Context, c *web.Call, apply func(ctx context.Context, ifVersion uint64) error) error {
+	return c.OnBasis(ctx, c.Vars[:1], func(ctx context.Context) error {
+		return c.Change(ctx, web.ConditionalChange{
+			Kind:      "value",
+			Apply:     func(ifVersion uint64) error { return apply(ctx, ifVersion) },
+			VersionOf: versionOfTag,
+			Read:      func() (web.Resource, error) { return readResource(ctx, c) },
+		})
 	})
+}
+
+// readResource describes the value in the path, without fetching its bytes.
+func readResource(ctx context.Context, c *web.Call) (r web.Resource, err error) {
+	skip := writerFunc(func([]byte) (int, error) { return 0, errSkipValue })
+	begin := func(row client.TableRow) { r = valueResource(row) }
+	_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], begin, skip)
+	if errors.Is(err, errSkipValue) {
+		err = nil
+	}
+	return r, err
 }
 
 // putValue serves PUT with a key, and POST to a content-addressed table.
@@ -340,7 +347,7 @@ func putValue(c *web.Call) error {
 	streamed := false
 	ctx, cancel := c.Context()
 	defer cancel()
-	err = changeValue(ctx, c, func(ifVersion uint64) (err error) {
+	err = changeValue(ctx, c, func(ctx context.Context, ifVersion uint64) (err error) {
 		if streamed { // changeValue tries again after a conflict, but the first attempt has consumed the body
 			return message.Errorf(message.Busy,
 				"the key was modified while the value was being uploaded; nothing was changed; send the request again")
@@ -377,7 +384,7 @@ func decodeRemove(d *web.Decoder) web.None {
 }
 
 func removeKey(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
-	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error {
+	return web.None{}, changeValue(ctx, c, func(ctx context.Context, ifVersion uint64) error {
 		return h.TableRemove(ctx, c.Vars[0], c.Vars[1], ifVersion)
 	})
 }

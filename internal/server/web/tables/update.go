@@ -24,6 +24,7 @@ func updateRoutes() []web.Route {
 			Scope:    web.ScopeFull,
 			Role:     message.ReadWrite,
 			Keyed:    true,
+			Basis:    true,
 			Receipts: true,
 			Body:     input.IncrementFields,
 			Status:   http.StatusOK,
@@ -38,6 +39,7 @@ func updateRoutes() []web.Route {
 			Scope:     web.ScopeFull,
 			Role:      message.ReadWrite,
 			Keyed:     true,
+			Basis:     true,
 			Versioned: true,
 			Body:      []input.Field{input.NewTTLField},
 			Status:    http.StatusNoContent,
@@ -52,6 +54,7 @@ func updateRoutes() []web.Route {
 			Scope:     web.ScopeFull,
 			Role:      message.ReadWrite,
 			Keyed:     true,
+			Basis:     true,
 			Versioned: true,
 			Status:    http.StatusNoContent,
 			Codes:     ttlCodes,
@@ -74,7 +77,11 @@ func decodeIncrement(d *web.Decoder) increment {
 }
 
 func incrementKey(ctx context.Context, c *web.Call, h Heap, x increment) (client.TableCounter, error) {
-	counter, err := h.TableIncrement(ctx, c.Vars[0], c.Vars[1], x.delta, x.ttl)
+	var counter client.TableCounter
+	err := c.OnBasis(ctx, c.Vars[:1], func(ctx context.Context) (err error) {
+		counter, err = h.TableIncrement(ctx, c.Vars[0], c.Vars[1], x.delta, x.ttl)
+		return err
+	})
 	const byContent = false
 	return counter, explainNoTable(err, c.Vars[0], byContent)
 }
@@ -88,13 +95,13 @@ func decodeExpire(d *web.Decoder) time.Duration {
 
 // expireKey sets a key's TTL. changeValue turns the request's conditional headers into the version that the key must have.
 func expireKey(ctx context.Context, c *web.Call, h Heap, ttl time.Duration) (web.None, error) {
-	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error {
+	return web.None{}, changeValue(ctx, c, func(ctx context.Context, ifVersion uint64) error {
 		return h.TableExpire(ctx, c.Vars[0], c.Vars[1], ifVersion, ttl)
 	})
 }
 
 func persistKey(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
-	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error {
+	return web.None{}, changeValue(ctx, c, func(ctx context.Context, ifVersion uint64) error {
 		return h.TablePersist(ctx, c.Vars[0], c.Vars[1], ifVersion)
 	})
 }

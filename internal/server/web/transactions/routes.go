@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 
 	"dmalloc/client"
 	"dmalloc/internal/server/web"
@@ -182,6 +184,7 @@ func transactionRoutes() []web.Route {
 			Scope:       web.ScopeFull,
 			Role:        message.ReadWrite,
 			Keyed:       true,
+			Basis:       true,
 			Receipts:    true,
 			MaxBody:     maxBody,
 			RequestName: "TransactionRequest",
@@ -238,9 +241,26 @@ func decodeTransaction(d *web.Decoder) client.Transaction {
 	return p.Transaction
 }
 
-func transact(ctx context.Context, _ *web.Call, h Heap, t client.Transaction) (transactionResult, error) {
-	done, results, err := h.Transact(ctx, t)
-	return transactionResult{done.Changes, web.NonNil(done.Companies), web.NonNil(results)}, err
+func transact(ctx context.Context, c *web.Call, h Heap, t client.Transaction) (out transactionResult, err error) {
+	err = c.OnBasis(ctx, tablesOf(t), func(ctx context.Context) error {
+		done, results, err := h.Transact(ctx, t)
+		out = transactionResult{done.Changes, web.NonNil(done.Companies), web.NonNil(results)}
+		return err
+	})
+	return out, err
+}
+
+// tablesOf returns the names of the tables that a transaction uses, in alphabetical order.
+func tablesOf(t client.Transaction) []string {
+	names := map[string]bool{}
+	for _, x := range t.If {
+		names[x.Table] = true
+	}
+	for _, x := range t.Do {
+		names[x.Table] = true
+	}
+	delete(names, "") // of the steps that concern memory or a lock
+	return slices.Sorted(maps.Keys(names))
 }
 
 // transactionParser builds a transaction from a request.
