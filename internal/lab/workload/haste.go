@@ -76,6 +76,9 @@ func (c caller) anew() caller {
 	if c.first != nil {
 		fresh.first = new(time.Time)
 	}
+	if c.bases != nil {
+		fresh.bases = bases{}
+	}
 	return fresh
 }
 

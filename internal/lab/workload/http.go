@@ -32,6 +32,7 @@ type httpRequest struct {
 	timeout    time.Duration   // of one attempt, if that needs more than Config.Timeout
 	receipt    string          // "yes" asks for a receipt
 	generation string          // the heap generation that the request requires, or "" for any
+	basis      string          // its Idempotency-Basis, or ""; set by openWithBasis
 	answered   func(*response) // receives each response that a retry would not change; may be nil
 }
 
@@ -138,6 +139,7 @@ func (s *Set) open(ctx context.Context, q httpRequest, by caller, rng *rand.Rand
 		q.header,
 		{"Idempotency-Key", by.key},
 		{"Idempotency-Age", age},
+		{basisHeader, q.basis},
 		{"Heap-Generation", q.generation},
 		{"Cluster-Id", s.cluster}, // the cluster that the request is meant for
 		{"Receipt", q.receipt},
@@ -157,7 +159,7 @@ func (s *Set) open(ctx context.Context, q httpRequest, by caller, rng *rand.Rand
 
 // call makes one attempt over HTTP. Its errors are those that the Go client would return.
 func (s *Set) call(ctx context.Context, q httpRequest, by caller, rng *rand.Rand) (reply, error) {
-	a, err := s.open(ctx, q, by, rng)
+	a, err := s.openWithBasis(ctx, q, by, rng)
 	if err != nil {
 		return reply{}, err
 	}

@@ -138,7 +138,8 @@ type caller struct {
 	// first is when the first attempt began. It is nil if the attempts do not tell the cluster their age, and points to the zero
 	// time until the first attempt.
 	first *time.Time
-	haste // if hurried, the caller gives up its first attempt at the time limit (haste.go)
+	bases bases // nil unless its calls over HTTP carry a basis, which requires first
+	haste       // if hurried, the caller gives up its first attempt at the time limit (haste.go)
 }
 
 // attempt returns the age of the attempt that is about to begin. The first call records the start time.
@@ -187,9 +188,13 @@ func (r *run) newCaller(q *request, overHTTP bool, rng *rand.Rand) (by caller) {
 		// Half of the callers with a key also report the age of their attempts.
 		if rng.IntN(2) == 0 {
 			by.first = new(time.Time)
+			if rng.IntN(4) > 0 {
+				by.bases = bases{}
+			}
 		}
 		if by.heap == nil && q.key != "" {
 			by.key = q.key
+			by.bases = nil // other callers use that key too, and would not send the same basis
 		}
 	}
 	return by
@@ -427,6 +432,7 @@ func (r *run) judgeFailure(q *request, by caller, op history.Op, x delivery) {
 	case hindered(code) && !retries && x.overdue: // it ran out of time while other transactions blocked it
 	case code == message.OutOfMemory: // the heap may be full
 	case code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op)): // its stored outcome may be lost
+	case code == message.TooOld && r.basisPredatesRollback(by): // only a first attempt can replace such a basis
 	case r.evicted(err): // the cluster was configured to store very few outcomes
 	case code == message.Conflict && q.upload && r.forgotten(q, op.Call):
 		// A rollback may have removed the upload's chunks. See "Commands of many steps" in docs/design/snapshots.md.
@@ -575,6 +581,7 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, rng *rand.
 		r.record(q, op, delivery{err: message.Errorf(message.Retry, "the outcome is unknown")})
 	case transient(err), r.evicted(err): // no answer
 	case message.CodeOf(err) == message.TooOld && r.forgotten(q, began): // the outcome was lost earlier, and the refusal is correct
+	case message.CodeOf(err) == message.TooOld && r.basisPredatesRollback(by): // any recovery ends a basis, not only that of its cell
 	case err != nil || again != first:
 		r.addFinding(history.Repeated, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
 			q.name, q.cells[0].name, by, time.Duration(began).Seconds(), first, again, err)

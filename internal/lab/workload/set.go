@@ -69,6 +69,7 @@ type Set struct {
 	lostStep atomic.Bool           // a step of a script may not have been done, so leftover objects are no finding
 	pauses   atomic.Int64          // calls of Pause in progress
 	hurries  atomic.Int64          // while this is positive, all callers are hasty
+	issued   sync.Map              // the latest basis that a node has issued, by subjectOf
 	runs     []*run                // one for each workload that has been set up
 
 	// These contexts end in order: loading when no new requests may start, delaying when repeats must stop waiting, and serving when
