@@ -9,7 +9,7 @@ from collections import namedtuple
 
 from harness import PATIENCE
 
-Request = namedtuple("Request", "method target key body age token")
+Request = namedtuple("Request", "method target key body age token basis")
 
 
 class Proxy(http.server.ThreadingHTTPServer):
@@ -71,7 +71,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if len(body) < length:
             return
         key, age = self.headers["Idempotency-Key"], self.headers["Idempotency-Age"]
-        request = Request(self.command, self.path, key, body[:4096], age, self.headers["Authorization"])
+        token, basis = self.headers["Authorization"], self.headers["Idempotency-Basis"]
+        request = Request(self.command, self.path, key, body[:4096], age, token, basis)
         proxy.requests.append(request)
         if (reply := proxy.intercept(request)) is not None:
             self.wfile.write(reply)

@@ -55,8 +55,13 @@ class Key:
     """An idempotency key. The cluster takes all requests that share one for attempts at the same change."""
 
     def __init__(self) -> None:
+        self.replace()
+
+    def replace(self) -> None:
+        """Make this the key of a new change."""
         self.text = os.urandom(16).hex()
         self.first_sent: float | None = None
+        self.basis = ""  # see _basis.py
 
     def headers(self) -> dict[str, str]:
         """Return the headers of an attempt that is about to be sent."""
@@ -64,7 +69,8 @@ class Key:
             self.first_sent, age = _clock.uptime(), "0"
         else:
             age = f"{_clock.uptime() - self.first_sent + 0.001:.3f}"
-        return {"Idempotency-Key": self.text, "Idempotency-Age": age}
+        basis = {"Idempotency-Basis": self.basis} if self.basis else {}
+        return {"Idempotency-Key": self.text, "Idempotency-Age": age, **basis}
 
 
 @dataclasses.dataclass
@@ -83,7 +89,9 @@ class Response:
 
     def error(self) -> errors.Error:
         with suppress(ValueError, LookupError, TypeError):
-            return errors.from_json(json.loads(self.body)["error"], self.status)
+            error = errors.from_json(json.loads(self.body)["error"], self.status)
+            error._headers = self.headers
+            return error
         # A proxy or the HTTP server itself has answered.
         codes = {401: "unauthorized", 403: "forbidden", 408: "timeout", 413: "too_large", 429: "busy", 431: "too_large"}
         code = codes.get(self.status, "unavailable" if self.status >= 500 else "unknown")
@@ -112,6 +120,7 @@ class Transport:
     thread: _ThreadState = dataclasses.field(default_factory=_ThreadState)
     cluster: str = ""  # the ID that every request names
     generation: dict[str, str] | None = None  # the header that the requests of a fenced operation share
+    bases: dict[frozenset[str], tuple[str, float]] = dataclasses.field(default_factory=dict, repr=False)  # _basis.py
 
     def for_cluster(self, origins: object) -> Transport:
         """Return a transport whose requests fail in any cluster but the one that gave this response to /v1/origins."""

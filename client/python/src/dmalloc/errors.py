@@ -20,6 +20,7 @@ class Error(Exception):
         self.message = message
         self.status: int | None = None
         self.details: dict[str, Any] = {}
+        self._headers: Mapping[str, str] = {}  # of the response
 
     def __str__(self) -> str:
         return self.message  # KeyError would add quotes

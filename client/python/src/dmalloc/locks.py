@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
-from . import _clock, _fork, _wire, transactions
+from . import _basis, _clock, _fork, _wire, transactions
 from ._interrupts import Flag, Task, after_with, guarded_exit, is_interrupt, pass_interrupt, suppress
 from ._transport import Key, Repeat, Transport, backoff, is_outage
 from .errors import Closed, Error, Fenced, InvalidArgument, LockLost, OutcomeUnknown, Taken, TooOld, Unavailable
@@ -226,7 +226,9 @@ class Lock:
     def _ask(self, hold: _Hold, **options: Any) -> None:
         assert hold.request is not None
         key, body, wait = hold.request
-        hold.token = int(self._transport.json("POST", self._path, body, key=key, wait=wait, **options)["token"])
+        data = _wire.dumps(body)
+        response = _basis.request(self._transport, [], "POST", self._path, data, key=key, wait=wait, **options)
+        hold.token = int(response.json()["token"])
 
     def _renew(self, hold: _Hold, transport: Transport) -> None:
         sent = _clock.uptime()

@@ -10,7 +10,7 @@ import operator
 from collections.abc import ItemsView, Iterable, Iterator, KeysView, Mapping, MutableMapping, ValuesView
 from typing import Any, Literal, NamedTuple, TypeAlias
 
-from . import _views, _wire
+from . import _basis, _views, _wire
 from ._batch import MAX_DATA, Batch, Element
 from ._schema import Schema
 from ._transport import Response, Transport, until_no_conflict
@@ -96,7 +96,9 @@ class Table(MutableMapping[Any, Any]):
     def _send(self, method: str, key: Any, body: bytes | memoryview = b"", part: str = "", **options: Any) -> Response:
         path = _wire.path(self._path, self._schema.encode_key(key)) + part
         try:
-            return self._transport.request(method, path, body, slow=self._schema.keys == "content", **options)
+            if method == "GET" or self._schema.keys == "content":
+                return self._transport.request(method, path, body, slow=self._schema.keys == "content", **options)
+            return _basis.request(self._transport, [self.name], method, path, body, **options)
         except Missing as error:
             # A dropped table has the same code, but must not look empty. The wording only saves a request.
             if not error.message.startswith(f"table {self.name} has no key"):
@@ -130,7 +132,7 @@ class Table(MutableMapping[Any, Any]):
         """
         body = _wire.dumps(increment_fields(delta, ttl))
         path = _wire.path(self._path, self._schema.encode_key(key), "increment")
-        return int(self._transport.request("POST", path, body).json()["value"])
+        return int(_basis.request(self._transport, [self.name], "POST", path, body).json()["value"])
 
     def expire(self, key: Any, ttl: _wire.Duration, *, if_version: int | None = None) -> None:
         """Make a key expire after `ttl` from now, or raise MissingKey. Its value and version stay."""

@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from . import _transfer, _wire, blocks, tables
+from . import _basis, _transfer, _wire, blocks, tables
 from ._interrupts import is_interrupt, pass_interrupt, try_finally
 from ._transport import Repeat, Transport, until_no_conflict
 from .errors import Closed, Conflict, Error, InvalidArgument, LockLost, Missing, MissingKey, NotAllocated, OutOfBounds
@@ -84,9 +84,11 @@ class Transaction:
         conditions = [{"lock": name, "token": str(token)} for name, token in self._locks] + self._conditions
         if not conditions and not changes:
             return None
-        repeat = Repeat.KEYED if changes else Repeat.SAFE
+        path, body = "/v1/transactions", _wire.dumps({"if": conditions, "do": changes})
         try:
-            return self._transport.json("POST", "/v1/transactions", {"if": conditions, "do": changes}, repeat=repeat)
+            if changes and self._tables:
+                return _basis.request(self._transport, self._tables, "POST", path, body).json()
+            return self._transport.request("POST", path, body, repeat=Repeat.KEYED if changes else Repeat.SAFE).json()
         except Conflict:
             for name, token in self._locks:  # a lost lock has the same code, but a retry cannot help
                 with contextlib.suppress(Missing):
