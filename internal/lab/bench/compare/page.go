@@ -242,7 +242,9 @@ func (t Task) shape() string {
 	case SnapWait:
 		return fmt.Sprintf("back-to-back snapshots during writes, %s × %d in flight",
 			plural.Count(t.Connections, "connection"), t.InFlight/t.Connections)
-	case httpload.Put, httpload.Get:
+	case httpload.PythonPut:
+		return fmt.Sprintf("%s, %s keys, one connection per server, used in turn", message.SizeText(t.Size), grouped(httpload.Keys))
+	case httpload.Put, httpload.Get, httpload.KeyedPut, httpload.BasisPut:
 		return fmt.Sprintf("%s, %s keys, one wrk process per server, %s in total", message.SizeText(t.Size),
 			grouped(httpload.Keys), plural.Count(t.Connections, "connection"))
 	case peer.BatchWrite, peer.BatchPut:

@@ -34,6 +34,13 @@ batch is not atomic: each element succeeds or fails by itself.`,
 		intro: `These benchmarks measure [key-value tables](../tables.md), from Go and over [HTTP](../http.md), and [transactions](../transactions.md).`,
 	},
 	{
+		title: "Python and idempotency keys",
+		rows:  "python-put-etcd http-keyed-etcd http-basis-etcd",
+		intro: `A put with an [idempotency key](../retries.md) is safe to retry. It takes two log entries, or one if it has a
+[basis](retries.md#saving-a-round-trip-with-a-basis), as it does from Python. etcd's puts have no such key. The Python
+baseline uses ` + "`http.client`" + ` from the standard library.`,
+	},
+	{
 		title: "Locks and watches",
 		rows:  "lock-etcd lock-handoff-etcd table-event-etcd",
 		intro: `These benchmarks measure [locks](../locks.md) and watches on the keys of [tables](../tables.md).`,

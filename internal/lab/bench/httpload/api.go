@@ -11,6 +11,7 @@ type request struct{ method, path, body string }
 
 // API describes how a system stores keys over HTTP.
 type API struct {
+	name   string    // of the system, for put.py
 	create []request // sent before the first put
 	remove request   // removes all keys
 	put    func(key, value string) request
@@ -26,6 +27,7 @@ const (
 
 // Table is the API of a dmalloc table with text keys and values.
 var Table = API{
+	name:   "dmalloc",
 	create: []request{{http.MethodPut, tablePath, `{"keys":"text","type":"text"}`}},
 	remove: request{http.MethodDelete, tablePath, ""},
 	put:    func(key, value string) request { return request{http.MethodPut, tablePath + "/" + key, quoted(value)} },
@@ -35,6 +37,7 @@ var Table = API{
 
 // Etcd is the API of etcd's JSON gateway.
 var Etcd = API{
+	name: "etcd",
 	remove: request{
 		method: http.MethodPost,
 		path:   "/v3/kv/deleterange",

@@ -2,6 +2,8 @@
 //
 //	Measure ──▶ stores the keys ──▶ one wrk process per server, running load.lua ──▶ sum of their rates ──▶ removes the keys
 //
+// MeasurePython times single puts from a Python process instead (put.py).
+//
 // An API holds all that differs between the two systems: the requests. The keys, the values, the script and the number of
 // connections to each server are the same.
 //

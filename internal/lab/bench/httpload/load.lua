@@ -1,6 +1,8 @@
 -- A script for wrk that sends random requests from a file, and checks every reply.
--- Arguments: the file (method, path and body on each line, separated by tabs), a random seed, and the text that a reply must contain.
+-- Arguments: the file (method, path and body on each line, separated by tabs), a random seed, the text that a reply must contain,
+-- the start of the idempotency keys, and their basis. The last three may be empty.
 local requests, expected = {}, ""
+local before_key, sent = nil, 0 -- for requests with an idempotency key: the headers up to the key's number, and the last number
 local threads = {}
 bad, first_bad = 0, "" -- global, so that done can fetch them from a thread
 
@@ -19,10 +21,20 @@ function init(args)
   end
   math.randomseed(tonumber(args[2]))
   expected = args[3]
+  if args[4] ~= "" then
+    local basis = args[5] == "" and "" or "\r\nIdempotency-Basis: " .. args[5]
+    before_key = basis .. "\r\nIdempotency-Age: 0\r\nIdempotency-Key: " .. args[4]
+  end
 end
 
 function request()
-  return requests[math.random(#requests)]
+  local text = requests[math.random(#requests)]
+  if not before_key then
+    return text
+  end
+  sent = sent + 1
+  local line_end = text:find("\r\n", 1, true)
+  return text:sub(1, line_end - 1) .. before_key .. sent .. text:sub(line_end)
 end
 
 -- wrk itself counts only statuses from 400 up, and etcd answers 200 for a key that does not exist.

@@ -103,6 +103,38 @@ func TestOneBadReply(t *testing.T) {
 	}
 }
 
+// A repeated idempotency key would measure retries, which change nothing.
+func TestKeyedPutsHaveNewKeys(t *testing.T) {
+	slow.Skip(t)
+	t.Parallel()
+	var keys sync.Map
+	var based atomic.Int64
+	cfg := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(time.Millisecond) // leaves the CPUs to other tests
+		w.Header().Set("Idempotency-Basis", "issued")
+		if r.Header.Get("Idempotency-Basis") != "issued" {
+			return
+		}
+		based.Add(1)
+		if _, repeated := keys.LoadOrStore(r.Header.Get("Idempotency-Key"), true); repeated {
+			http.Error(w, "a repeated key", http.StatusConflict)
+		}
+	})
+	cfg.Work = BasisPut
+	cfg.Warmup = time.Second
+	if _, err := measure(t, cfg); err != nil || based.Load() < 2 {
+		t.Errorf("Measure = %v after %d puts with the basis, want many without an error", err, based.Load())
+	}
+}
+
+func TestMissingPythonClient(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	_, err := MeasurePython(t.Context(), Config{})
+	if _, missing := errors.AsType[*peer.Missing](err); !missing {
+		t.Errorf("MeasurePython = %v, want a *peer.Missing", err)
+	}
+}
+
 func TestMissingWrk(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	_, err := Measure(t.Context(), Config{})

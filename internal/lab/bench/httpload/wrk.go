@@ -2,6 +2,7 @@ package httpload
 
 import (
 	"context"
+	"crypto/rand"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ type generator struct {
 	script   string // path of load.lua
 	requests string // path of the file that lists the requests
 	expected string // text that the body of each reply must contain
+	keyed    bool   // each request gets a new idempotency key
+	basis    string // the Idempotency-Basis of keyed requests, or ""
 }
 
 // newGenerator writes the files that wrk reads into dir.
@@ -74,6 +77,10 @@ var resultLine = regexp.MustCompile(`(?m)^result ((?:\d+ ){7})(.*)$`)
 // runOne runs one wrk process against one server, and returns its replies per second.
 func (g *generator) runOne(ctx context.Context, address string, connections, seed int, length time.Duration) (float64, error) {
 	seconds := int(math.Ceil(length.Seconds())) // wrk accepts no fractions
+	keyStart := ""                              // of the idempotency keys; it differs in each process, so that no request counts as a retry
+	if g.keyed {
+		keyStart = rand.Text()
+	}
 	cmd := peer.Command(ctx, program,
 		"--threads", "1",
 		"--connections", strconv.Itoa(connections),
@@ -81,7 +88,7 @@ func (g *generator) runOne(ctx context.Context, address string, connections, see
 		"--timeout", strconv.Itoa(int(replyLimit.Seconds())),
 		"--script", g.script,
 		"http://"+address,
-		"--", g.requests, strconv.Itoa(seed), g.expected)
+		"--", g.requests, strconv.Itoa(seed), g.expected, keyStart, g.basis)
 	out, err := cmd.CombinedOutput()
 	found := resultLine.FindStringSubmatch(string(out))
 	if err != nil || found == nil {

@@ -209,9 +209,12 @@ func (c *Comparison) measure(ctx context.Context, t compare.Task, u compare.Unit
 		return inSeconds(c.startTime(ctx, t.Peer))
 	case compare.Failover:
 		return inSeconds(c.failover(ctx, t))
-	case httpload.Put, httpload.Get:
-		rate, err := c.overHTTP(ctx, t)
+	case httpload.Put, httpload.Get, httpload.KeyedPut, httpload.BasisPut:
+		rate, err := httpload.Measure(ctx, c.overHTTP(t))
 		return compare.Sample{Value: rate}, err
+	case httpload.PythonPut:
+		median, err := httpload.MeasurePython(ctx, c.overHTTP(t))
+		return compare.Sample{Value: median, P50: median}, err
 	}
 
 	r, err := c.client(ctx, c.order(t, t.Work))
@@ -231,8 +234,8 @@ func inSeconds(took time.Duration, err error) (compare.Sample, error) {
 	return compare.Sample{Value: took.Seconds()}, err
 }
 
-// overHTTP runs wrk against all nodes of a heap, or all members of etcd.
-func (c *Comparison) overHTTP(ctx context.Context, t compare.Task) (perSecond float64, err error) {
+// overHTTP describes a measurement of all nodes of a heap, or all members of etcd.
+func (c *Comparison) overHTTP(t compare.Task) httpload.Config {
 	api := httpload.Etcd
 	servers := c.addresses(t.Peer)
 	if h := c.heaps[t.Peer]; h != nil {
@@ -242,7 +245,7 @@ func (c *Comparison) overHTTP(ctx context.Context, t compare.Task) (perSecond fl
 			servers = append(servers, n.HTTP)
 		}
 	}
-	return httpload.Measure(ctx, httpload.Config{
+	return httpload.Config{
 		API:         api,
 		Work:        t.Work,
 		Addresses:   servers,
@@ -252,7 +255,7 @@ func (c *Comparison) overHTTP(ctx context.Context, t compare.Task) (perSecond fl
 		Dir:         c.dir,
 		Warmup:      c.cfg.Warmup,
 		Length:      c.cfg.Length,
-	})
+	}
 }
 
 // sync times the first synchronization of the documents to a local copy, or a second one with no changes.
