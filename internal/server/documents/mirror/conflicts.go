@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,10 +23,10 @@ const (
 	maxConflicts = 100 // per document; the oldest are dropped
 )
 
-// recordConflict records loss, which is what was lost when local and remote edits of the document name conflicted. It appends an
+// RecordConflict records loss, which is what was lost when local and remote edits of the document name conflicted. It appends an
 // entry to the document of the same ID in the ConflictSuffix namespace, where users can find it. The entry's ID is a hash of the
 // loss, so that it is never recorded twice.
-func recordConflict(ctx context.Context, heap *client.Heap, name string, loss *copy.Loss) error {
+func RecordConflict(ctx context.Context, heap *client.Heap, name string, loss *copy.Loss) error {
 	text, err := json.Marshal(loss)
 	if err != nil {
 		return err
@@ -38,41 +39,57 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, loss *c
 	entry := client.DocumentEntry{ID: hex.EncodeToString(sum[:8]), Body: body}
 
 	ns, id, _ := strings.Cut(name, "/")
-	name = ns + ConflictSuffix + "/" + id
+	ns = conflictNamespace(ns)
+	name = ns + "/" + id
 	ctx, cancel := wait.Within(ctx, txnTimeout)
 	defer cancel()
-	// Keep the newest records. If the document would then be too large, try again without any older record.
-	for _, keep := range [...]int{maxConflicts - 1, 0} {
-		d, _, err := heap.Document(ctx, name)
-		if message.CodeOf(err) == message.Missing { // the namespace may be missing too
-			d = &client.Document{}
-			var directory *message.Directory
-			directory, err = heap.Directory(ctx)
-			if err == nil && directory.Table(ns+ConflictSuffix) == nil {
-				_, err = heap.MakeNamespace(ctx, ns+ConflictSuffix, message.Pager{})
-			}
-		}
-		if err != nil {
-			return err
-		}
 
-		// One edit removes all but the newest keep records, and appends the new one.
-		e := &client.DocumentEdit{}
-		for i := range max(len(d.Entries)-keep, 0) {
-			oldest := client.DocumentEntry{ID: d.Entries[i].ID}
-			e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: oldest})
+	d, _, err := heap.Document(ctx, name)
+	if message.CodeOf(err) == message.Missing { // the namespace may be missing too
+		d = &client.Document{}
+		var directory *message.Directory
+		directory, err = heap.Directory(ctx)
+		if err == nil && directory.Table(ns) == nil {
+			_, err = heap.MakeNamespace(ctx, ns, message.Pager{})
 		}
-		insert := client.DocumentChange{Kind: client.DocumentInsert, Index: document.End, Entry: entry}
-		e.Changes = append(e.Changes, insert)
+	}
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(d.Entries, func(old client.DocumentEntry) bool { return old.ID == entry.ID }) {
+		return nil
+	}
 
-		_, err = heap.EditDocument(ctx, name, e, client.AnyVersion)
-		code := message.CodeOf(err)
-		canShrink := keep > 0 && len(d.Entries) > 0
-		if err == nil || !canShrink {
-			return err
-		}
-		if code == message.TooOld || code.HTTPStatus() >= 500 { // the size was not the cause
-			return err
+	// One edit removes the oldest records and appends the new one, so nothing is removed if the new one is refused.
+	e := &client.DocumentEdit{}
+	for _, old := range displacedRecords(d.Entries, entry) {
+		e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: old.ID}})
+	}
+	e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentInsert, Index: document.End, Entry: entry})
+	_, err = heap.EditDocument(ctx, name, e, client.AnyVersion)
+	return err
+}
+
+// conflictNamespace returns the namespace that records the conflicts of ns. If ns is too long to take the suffix, a hash
+// replaces its end, so that namespaces with a common beginning do not share their records.
+func conflictNamespace(ns string) string {
+	if len(ns)+len(ConflictSuffix) <= message.MaxNameLen {
+		return ns + ConflictSuffix
+	}
+	sum := sha256.Sum256([]byte(ns))
+	end := "-" + hex.EncodeToString(sum[:4]) + ConflictSuffix
+	return ns[:message.MaxNameLen-len(end)] + end
+}
+
+// displacedRecords returns the oldest records, which must be removed so that the document can also hold added.
+func displacedRecords(records []client.DocumentEntry, added client.DocumentEntry) []client.DocumentEntry {
+	const overhead = 2*document.MaxID + 16 // an upper bound for an entry's ID, sig and encoded lengths
+	size := overhead + len(added.Body)
+	for i, r := range slices.Backward(records) {
+		size += overhead + len(r.Body)
+		count := len(records) - i + 1 // r, the newer records, and added
+		if count > maxConflicts || size > document.MaxContent {
+			return records[:i+1]
 		}
 	}
 	return nil

@@ -186,7 +186,7 @@ func logEvent(ctx context.Context, cfg *Config, e *copy.Event) {
 			"dropped", len(e.Loss.Dropped), // local edits of entries that were removed remotely
 			"gone", e.Loss.Gone != nil, // the remote side has removed the document
 			"stays", e.Loss.Stays != nil) // a local removal failed, because the remote side had changed the document
-		if err := recordConflict(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
+		if err := RecordConflict(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
 			log.Warn("cannot save the record of conflicting edits",
 				"document", e.Name, "loss", string(message.JSON(&e.Loss)), "error", err)
 		}
