@@ -297,3 +297,34 @@ func TestUnvalidatedErrorIsNotReturned(t *testing.T) {
 		}
 	})
 }
+
+// A commit that first has to learn an allocation's blocks must not read what the transaction has only reserved.
+func TestTxAllocatesAndWritesUnknownSpan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompanies(0, false)
+		span, err := c.heap(t).Malloc(t.Context(), spanSize)
+		if err != nil {
+			t.Fatal(err)
+		}
+		far := span.Address + spanSize - 8 // not in the home company
+
+		h := c.heap(t) // does not know the blocks
+		var fresh message.Addr
+		err = h.Atomically(t.Context(), func(tx *Tx) (err error) {
+			fresh, err = tx.Malloc(16)
+			if err != nil {
+				return err
+			}
+			return errors.Join(tx.Store(fresh, 1), tx.Store(far, 2))
+		})
+		if err != nil {
+			t.Fatalf("Atomically = %v, want success", err)
+		}
+		for a, want := range map[message.Addr]byte{fresh: 1, far: 2} {
+			var got [1]byte
+			if err := h.ReadAt(t.Context(), got[:], a); err != nil || got[0] != want {
+				t.Errorf("ReadAt(%s) = %d, %v, want %d", a, got[0], err, want)
+			}
+		}
+	})
+}

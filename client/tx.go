@@ -349,7 +349,7 @@ func (tx *Tx) send() error {
 			return err
 		}
 		for _, x := range tx.items { // reading an item's last byte teaches the client where its allocation continues
-			if x.company != 0 { // a key
+			if x.company != 0 || tx.reserves(x.at) { // a key, or a new block, which is in one company and not readable yet
 				continue
 			}
 			lastByte := x.at + message.Addr(x.Length()-1)
@@ -358,6 +358,14 @@ func (tx *Tx) send() error {
 			}
 		}
 	}
+}
+
+// reserves reports whether a is in a block that the transaction has reserved with Malloc.
+func (tx *Tx) reserves(a message.Addr) bool {
+	return slices.ContainsFunc(tx.blocksNear(a, a+1), func(i int) bool {
+		x := &tx.items[i]
+		return x.Kind == message.TakeBlock && x.at <= a && uint64(a-x.at) < x.Size
+	})
 }
 
 // request returns the message that carries a company's part of the transaction.
