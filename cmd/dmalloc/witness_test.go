@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/mod/sumdb/tlog"
@@ -134,5 +135,74 @@ func TestWitnessRemembers(t *testing.T) {
 	}
 	if _, err := new(witnessRunner{file: file}).open(""); err == nil || !strings.Contains(err.Error(), "truncated") {
 		t.Errorf("a file that was cut off: %v", err)
+	}
+}
+
+// noDirectory is a cluster whose directory does not answer.
+type noDirectory struct{ *books }
+
+func (noDirectory) Directory(ctx context.Context) (*message.Directory, error) {
+	<-ctx.Done()
+	return nil, message.Errorf(message.Unavailable, "the directory has no leader")
+}
+
+// printedBy returns what f writes to standard output and standard error. The test must not be parallel.
+func printedBy(t *testing.T, f func()) string {
+	t.Helper()
+	file, err := os.Create(filepath.Join(t.TempDir(), "output"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+
+	stdout, stderr := os.Stdout, os.Stderr
+	defer func() { os.Stdout, os.Stderr = stdout, stderr }()
+	os.Stdout, os.Stderr = file, file
+	f()
+
+	text, err := os.ReadFile(file.Name())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func TestWitnessReportsAnUnavailableDirectory(t *testing.T) {
+	for _, output := range []string{"table", "json"} {
+		synctest.Test(t, func(t *testing.T) {
+			w := &witnessRunner{output: output, timeout: time.Second, heap: noDirectory{}}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			var good bool
+			text := printedBy(t, func() { good = w.round(ctx) })
+			if good || ctx.Err() != nil || !strings.Contains(text, "the directory has no leader") {
+				t.Errorf("round = %v and printed %q as %s, want false and the reason within --timeout", good, text, output)
+			}
+		})
+	}
+}
+
+func TestWitnessClaimsOnlyEvidenceThatItSaved(t *testing.T) {
+	dir := t.TempDir()
+	w := &witnessRunner{file: filepath.Join(dir, "seen.txt"), output: "table", timeout: time.Minute, heap: newBooks(t, "a")}
+	if err := w.begin(t.Context(), ""); err != nil || !w.round(t.Context()) {
+		t.Fatalf("the first round failed (%v), want it to sign", err)
+	}
+
+	for _, x := range []struct {
+		name, state, leaf string
+		saved             bool
+	}{
+		{"the first fork", "seen.txt", "b", true},
+		{"the same fork again", "seen.txt", "b", true},
+		{"another fork", "seen.txt", "c", false},
+		{"a file that cannot be written", "missing/seen.txt", "b", false},
+	} {
+		w.file = filepath.Join(dir, x.state)
+		w.heap = newBooks(t, x.leaf)
+		text := printedBy(t, func() { w.round(t.Context()) })
+		if saved := strings.Contains(text, "are saved"); saved != x.saved || !strings.Contains(text, "Conflicting checkpoint") {
+			t.Errorf("%s: the witness says that it is saved: %v, want %v and the evidence:\n%s", x.name, saved, x.saved, text)
+		}
 	}
 }

@@ -149,10 +149,14 @@ func (w *witnessRunner) save() error {
 
 // round checks every company, and reports whether all checks succeeded.
 func (w *witnessRunner) round(ctx context.Context) bool {
-	d, err := w.heap.Directory(ctx)
+	listing, cancel := context.WithTimeout(ctx, w.timeout)
+	defer cancel()
+	d, err := w.heap.Directory(listing)
 	if err != nil {
-		return false
+		directory := checkpointResult{Company: 0}
+		return w.reportFailure(directory, fmt.Errorf("cannot list the companies, so none was checked: %w", err))
 	}
+
 	good := true
 	for i := range d.Companies {
 		if !w.checkCompany(ctx, d.Companies[i].ID) {
@@ -258,12 +262,24 @@ func (w *witnessRunner) reportFailure(s checkpointResult, err error) bool {
 	if f != nil {
 		evidence := w.file + ".company-" + s.Company.String() + ".fork"
 		text := fmt.Sprintf("Checkpoint that the witness signed:\n\n%s\nConflicting checkpoint:\n\n%s", f.Seen, f.Shown)
-		if _, statErr := os.Stat(evidence); errors.Is(statErr, fs.ErrNotExist) { // keep the first evidence
-			if saveErr := launcher.ReplaceFile(evidence, []byte(err.Error()+"\n\n"+text)); saveErr != nil {
-				tell("dmalloc: %v", saveErr)
-			}
+		fmt.Fprintf(os.Stderr, "\n%s\n", text)
+		if saveErr := saveEvidence(evidence, err.Error()+"\n\n"+text); saveErr != nil {
+			tell("dmalloc: the checkpoints were not saved: %v; keep this output as evidence", saveErr)
+		} else {
+			tell("Both checkpoints are saved in %s. Keep that file as evidence.", evidence)
 		}
-		fmt.Fprintf(os.Stderr, "\n%s\nBoth checkpoints are saved in %s. Keep that file as evidence.\n", text, evidence)
 	}
 	return false
+}
+
+// saveEvidence makes sure that a file contains text. It never replaces the evidence of an earlier fork.
+func saveEvidence(file, text string) error {
+	old, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return launcher.ReplaceFile(file, []byte(text))
+	}
+	if err == nil && string(old) != text {
+		return fmt.Errorf("%s already contains other evidence", file)
+	}
+	return err
 }
