@@ -72,8 +72,9 @@ type monkey struct {
 	waitingUsers atomic.Int32  // users waiting for faultLock
 	userArrived  chan struct{} // capacity 1; signaled when waitingUsers increases
 
-	mu     sync.Mutex     // guards status
-	status message.Monkey // what users see; its Script has the shell commands that replay the faults
+	mu         sync.Mutex     // guards what follows
+	uncompared string         // why the last comparison did not cover all owners; empty if it did
+	status     message.Monkey // what users see; its Script has the shell commands that replay the faults
 }
 
 // Monkey starts, stops or queries the monkey, and returns its status.
@@ -232,12 +233,12 @@ func (k *monkey) report() message.Monkey {
 	if status.Running {
 		status.TookMS = time.Since(k.began).Milliseconds()
 	}
-	status.Text = summary(status)
+	status.Text = summary(status, k.uncompared)
 	return status
 }
 
-// summary formats the monkey's status as one line.
-func summary(status message.Monkey) string {
+// summary formats the monkey's status as one line. uncompared is monkey.uncompared.
+func summary(status message.Monkey, uncompared string) string {
 	took := time.Duration(status.TookMS) * time.Millisecond
 	text := fmt.Sprintf("%s in %s, %s",
 		plural.Count(status.Faults, "fault"), formatDuration(took), plural.Count(status.Elections, "election"))
@@ -248,7 +249,9 @@ func summary(status message.Monkey) string {
 	switch {
 	case status.Wrong != "": // how replicas were found to differ
 		text += "; " + status.Wrong
-	case status.Verified > 0: // the number of comparisons
+	case status.Verified > 0 && uncompared != "": // Verified is the number of comparisons
+		text += "; not all owners could be compared (" + uncompared + ")"
+	case status.Verified > 0:
 		text += "; all owners agree"
 	case !status.Running:
 		text += "; the owners could not be compared"
@@ -573,20 +576,26 @@ func (k *monkey) verify(ctx context.Context, again func() bool) {
 		const allCompanies = true // the company argument is then ignored
 		all, err := k.witness.Verify(ctx, 0, allCompanies)
 		if err != nil {
+			k.update(func(*message.Monkey) { k.uncompared = err.Error() })
 			return
 		}
 
-		missing := false
+		missing := "" // describes the first company of which an owner was not compared
 		for _, v := range all {
-			missing = missing || v.Missing != ""
+			if missing == "" && v.Missing != "" {
+				missing = fmt.Sprintf("company %s: %s", v.Company, v.Missing)
+			}
 			if v.Wrong != "" {
 				k.update(func(status *message.Monkey) { status.Wrong = v.Wrong })
 				k.announce("the monkey found replicas that differ: " + v.Wrong)
 				k.stop()
 			}
 		}
-		if !missing || !again() {
-			k.update(func(status *message.Monkey) { status.Verified++ })
+		if missing == "" || !again() {
+			k.update(func(status *message.Monkey) {
+				status.Verified++
+				k.uncompared = missing
+			})
 			return
 		}
 	}

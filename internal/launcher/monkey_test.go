@@ -2,6 +2,7 @@ package launcher
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -93,8 +94,43 @@ func TestMonkeySummary(t *testing.T) {
 		"0 faults in 4.2s, 0 elections; now: waiting to inject the next fault":                 {Running: true, TookMS: 4_210, Now: "waiting to inject the next fault"},
 		"2 faults in 10s, 0 elections; node 2 is wrong about company 1 at index 7: it differs": {Faults: 2, TookMS: 10_000, Verified: 1, Wrong: "node 2 is wrong about company 1 at index 7: it differs"},
 	} {
-		if got := summary(status); got != want {
+		if got := summary(status, ""); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
+	}
+}
+
+// scriptedWitness returns the same comparison each time.
+type scriptedWitness struct {
+	failingWitness
+	result client.Verified
+}
+
+func (w scriptedWitness) Verify(context.Context, message.CompanyID, bool) ([]client.Verified, error) {
+	return []client.Verified{w.result}, nil
+}
+
+// The summary describes the last comparison, whatever the earlier ones have found.
+func TestMonkeyClaimsAgreementOnlyOfAllOwners(t *testing.T) {
+	complete := scriptedWitness{}
+	partial := scriptedWitness{result: client.Verified{Company: 1, Missing: "node 2 is unreachable"}}
+	for _, x := range []struct {
+		earlier, last Observer
+		want          string
+	}{
+		{complete, partial, "; not all owners could be compared (company 1: node 2 is unreachable)"},
+		{complete, failingWitness{}, "; not all owners could be compared (nothing can be seen)"},
+		{partial, complete, "; all owners agree"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			k := &monkey{l: loadFor(0), witness: x.earlier}
+			k.l.stopping = t.Context()
+			k.verify(t.Context(), func() bool { return false })
+			k.witness = x.last
+			k.finish()
+			if got := k.report().Text; !strings.HasSuffix(got, x.want) {
+				t.Errorf("the summary is %q, want it to end with %q", got, x.want)
+			}
+		})
 	}
 }
