@@ -41,7 +41,7 @@ type Runs interface {
 //   - The node is skipped for a while after it has failed to answer, so that not every Malloc waits for it. Malloc then goes
 //     through a company's log.
 //   - A block is late if the reply to its TAKE arrived after Malloc had stopped waiting. The node has allocated it, so the next
-//     Malloc of the same size gets it.
+//     Malloc of the same size gets it. Those beyond maxLateBlocks are freed.
 //   - A block is recent for runReportDelay after it was taken. Only the free of a recent block needs a TELL first.
 type preallocCache struct {
 	mu        sync.Mutex
@@ -71,14 +71,15 @@ func (c *preallocCache) takeLate(size uint64) (message.Allocation, bool) {
 	return message.Allocation{}, false
 }
 
-// addLate keeps a block whose Malloc has stopped waiting. If maxLateBlocks are kept already, the block is dropped without being
-// freed.
-func (c *preallocCache) addLate(a message.Allocation) {
+// addLate keeps a block whose Malloc has stopped waiting. It returns false if maxLateBlocks are kept already.
+func (c *preallocCache) addLate(a message.Allocation) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.late) < maxLateBlocks {
-		c.late = append(c.late, a)
+	if len(c.late) >= maxLateBlocks {
+		return false
 	}
+	c.late = append(c.late, a)
+	return true
 }
 
 // addRecent records a block that was just allocated, for isRecent.
@@ -184,7 +185,9 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 		case !abandoned:
 			answer <- a // never blocks; a is nil after an error
 		case err == nil && a.Status == message.Done:
-			h.prealloc.addLate(h.allocationFromTake(a))
+			if !h.prealloc.addLate(h.allocationFromTake(a)) {
+				h.freeLate(a.Address)
+			}
 		}
 	})
 
@@ -214,6 +217,21 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 	}
 	h.prealloc.addRecent(a.Address)
 	return h.allocationFromTake(a), true
+}
+
+// freeLate frees a late block in the background. It does not use background.run, which may block, because the caller delivers the
+// client's replies. Each goroutine replaces a Malloc that has given up, and later ones skip the node, which bounds their number.
+func (h *Heap) freeLate(a message.Addr) {
+	h.background.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(h.background.ctx, rpc.CleanupTimeout)
+		defer cancel()
+
+		// The company may not know of the block yet. sendTell would skip the node, although that has just replied.
+		tell := message.New(message.TELL)
+		tell.Address = a
+		_, _ = h.call(ctx, h.cfg.Home, tell, rpc.StatusWait)
+		_ = h.Free(ctx, a) // after an error, the block leaks as it would if the client had crashed
+	})
 }
 
 // allocationFromTake returns the allocation in a reply to TAKE.
