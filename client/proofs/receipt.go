@@ -143,8 +143,8 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		return Receipt{}, err
 	}
 
-	// Have the owners sign the smallest tree that includes the leaf. Every failure is retried until ctx ends, because an owner that
-	// lacks the leaf may only be behind.
+	// Have the owners sign the smallest tree that includes the leaf. A failure is retried until ctx ends, or until the leaf is
+	// known not to exist. The owners' Missing does not show that, because they may only be behind.
 	m := message.New(message.SIGN)
 	m.Company = of.Company
 	message.Set(m, message.TreeRequest{Generation: of.Generation, Size: of.Number + 1})
@@ -164,6 +164,10 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 			if !slices.Equal(voters(current), voters(c)) {
 				return pc.Receipt(ctx, of) // start again, because former owners will never sign
 			}
+			if message.CodeOf(err) == message.Missing && pc.neverIssued(ctx, current, keys, of) {
+				return Receipt{}, message.Errorf(message.Missing,
+					"receipt %s does not exist: company %s has not issued it; check the ID", of, c.ID)
+			}
 		}
 	}
 	if err != nil {
@@ -181,6 +185,35 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		return Receipt{}, err
 	}
 	return Receipt{ID: of, Says: shown.String(), By: shown.Nodes, File: p.Text()}, nil
+}
+
+// neverIssued reports whether a leaf is certainly beyond the end of its company's tree. It is false for an earlier generation,
+// whose leaves the owners may still be copying from other nodes.
+func (pc ProofClient) neverIssued(ctx context.Context, c *message.Company, keys *translog.Keys, of LeafID) bool {
+	if of.Generation < c.Generation {
+		return false
+	}
+	ctx, cancel := rpc.WithTimeout(ctx, pc.caller, rpc.StatusWait)
+	defer cancel()
+
+	// An empty LOOK is a linearizable read, so its index is at least that of every change that has been acknowledged.
+	applied, err := rpc.Ask(ctx, pc.caller, c.ID, message.New(message.LOOK))
+	if err != nil {
+		return false
+	}
+
+	// Each owner catches up with that index, and then signs its current tree.
+	m := message.New(message.SIGN)
+	m.Company = c.ID
+	m.Index = applied.Index
+	trees, err := pc.collectSignatures(ctx, voters(c), m, keys, keys.Needs(c.ID))
+	if err != nil {
+		return message.CodeOf(err) == message.Missing // the tree is empty
+	}
+	return !slices.ContainsFunc(trees, func(tree signature) bool {
+		generation := tree.Origin.Generation
+		return generation > of.Generation || (generation == of.Generation && uint64(tree.Size) > of.Number)
+	})
 }
 
 // WithoutReceipts returns a context whose changes get no receipts, even if those of ctx do.

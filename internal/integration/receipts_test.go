@@ -103,3 +103,29 @@ func TestReceipts(t *testing.T) {
 		}
 	})
 }
+
+func TestUnknownReceiptIsMissingBeforeTheDeadline(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		c.WaitDirectory("keys of all nodes", func(d *message.Directory) bool {
+			return !slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return n.Signs == "" })
+		})
+		heap := c.Heap()
+		expectMissing := func(id client.LeafID) {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			if _, err := heap.Receipt(ctx, id); message.CodeOf(err) != message.Missing || ctx.Err() != nil {
+				t.Errorf("Receipt(%s) = %v (context: %v), want Missing before the deadline", id, err, ctx.Err())
+			}
+		}
+		expectMissing(client.LeafID{Company: 1}) // the company has no receipts at all
+
+		asked, got := client.WithReceipts(t.Context())
+		ok(heap.Malloc(asked, 100))(t)
+		last := got.Leaves()[0]
+		ok(heap.Receipt(t.Context(), last))(t)
+		expectMissing(client.LeafID{Company: last.Company, Number: last.Number + 1})
+		expectMissing(client.LeafID{Company: last.Company, Generation: 1})
+	})
+}
