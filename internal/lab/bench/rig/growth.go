@@ -27,6 +27,13 @@ const (
 // growth measures changes of membership. It first adds a node to an idle cluster, to count the bytes moved. Then it adds,
 // removes and replaces a node under load, to measure the effect on clients.
 func (s *Session) growth(ctx context.Context) error {
+	if s.Size > growthPiece {
+		return message.Errorf(message.InvalidArgument,
+			"the growth benchmark reads and writes within allocations of %s; use a --size of at most that", message.SizeText(growthPiece))
+	}
+	if s.Transfer == 0 {
+		return message.Errorf(message.InvalidArgument, "the growth benchmark needs data to move; use a --transfer above 0")
+	}
 	if s.cluster == nil {
 		return message.Errorf(message.Unsupported,
 			"the growth benchmark adds, removes and kills nodes, so it must start its own cluster; omit --connect")
@@ -252,6 +259,11 @@ func ratioOrNil(dividend, divisor float64) any {
 	return dividend / divisor
 }
 
+// growthOffset returns a random offset at which size bytes fit into an allocation of growthPiece bytes.
+func growthOffset(rng *rand.Rand, size int) message.Addr {
+	return message.Addr(rng.IntN(growthPiece - size + 1))
+}
+
 // underLoad calls do under a read and write load, waits for the cluster to settle, and prints the clients' latencies and errors. It
 // returns how long the change took.
 func (s *Session) underLoad(
@@ -270,7 +282,7 @@ func (s *Session) underLoad(
 			p := make([]byte, s.Size)
 			for load.Err() == nil {
 				piece := data[rng.IntN(len(data))]
-				a := piece + message.Addr(rng.IntN(growthPiece-len(p)))
+				a := piece + growthOffset(rng, len(p))
 
 				begin := time.Now()
 				var err error
