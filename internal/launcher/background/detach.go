@@ -17,8 +17,8 @@ import (
 const childVariable = "_DMALLOC_DETACHED"
 
 // Start runs this program again with the same arguments, in a session of its own. Until it is ready, the child shares this
-// process's standard input and standard error, and a signal to this process stops it. note is passed to the child, and must
-// not be empty.
+// process's standard input and standard error, and a signal to this process stops it. After a second signal, Start no
+// longer waits for that. note is passed to the child, and must not be empty.
 //
 // Start returns the report that the child passes to Ready, which arrives on the child's standard output. If the child fails
 // first, the error is an *exec.ExitError.
@@ -59,7 +59,11 @@ func Start(note string) (report []byte, err error) {
 		}
 	case <-signals:
 		_ = cmd.Process.Signal(syscall.SIGTERM)
-		<-read
+		select {
+		case <-read:
+		case <-signals:
+			return nil, fmt.Errorf("startup was canceled, and the launcher (process %d) is still stopping", cmd.Process.Pid)
+		}
 	}
 
 	// The child has exited without a report, or has been told to stop.
