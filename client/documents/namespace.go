@@ -1,7 +1,6 @@
 package documents
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -79,7 +78,11 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	refused := err != nil && idempotency.IsFinal(err)
 	wasMarked := old != nil && slots.HasMarkers(old.Pager)
 	if refused && wasMarked && !st.InTx(ctx) { // the namespace keeps its old pager, so put the markers back
-		return t, cmp.Or(changeMarkers(ctx, st, name, ifPagerHasMarkers, st.SetReadOnly), err)
+		if failed := changeMarkers(ctx, st, name, ifPagerHasMarkers, st.SetReadOnly); failed != nil {
+			// The code is that of the failure, because the refusal's would promise that nothing was changed.
+			failed = multistep.Interrupted(failed, "the namespace may accept writes until the nodes have restored its pager")
+			return t, fmt.Errorf("%s; undoing the change failed too: %w", err.Error(), failed)
+		}
 	}
 	if err != nil {
 		return t, err

@@ -3,6 +3,7 @@ package integration_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -198,5 +199,26 @@ func TestAbandonedSwitchesDuringAnOutage(t *testing.T) {
 		requireMarkers(1)
 		c.Restart(3)
 		requireMarkers(3)
+	})
+}
+
+// The directory refuses the new pager, and the client then fails to put the markers back.
+func TestRefusedSwitchReportsTheRefusal(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		_, c := startNode(t, directory.Latest, 2)
+		h := c.Dial(0)
+		ok(h.MakeNamespace(t.Context(), "n", message.Pager{Kind: "readonly"}))(t)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		h.SetTrace(func(e client.Event) {
+			if e.Message != nil && e.Message.Status == message.InvalidArgument {
+				cancel()
+			}
+		})
+		_, err := h.MakeNamespace(ctx, "n", message.Pager{Kind: "unheard-of"})
+		if message.CodeOf(err) != message.Canceled || !strings.Contains(err.Error(), "unheard-of") {
+			t.Errorf("MakeNamespace = %v, want Canceled with the refusal of the pager", err)
+		}
 	})
 }
