@@ -20,7 +20,7 @@ type Operation struct {
 
 	// These describe its world when it runs alone, as a fixed cell.
 	options []testcluster.Option
-	packed  bool // the cluster has three nodes, and fills its companies one after another
+	packed  bool // the cluster fills its companies one after another
 	small   bool // the cluster has three nodes
 	zoned   bool // the cluster has six nodes in three zones
 	resizes bool // half of the seeds use --learn, so that adding or removing a node changes the size of every quorum

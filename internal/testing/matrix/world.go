@@ -61,8 +61,7 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 		archive: 1 << 10,
 	}
 	w.options = append([]testcluster.Option{testcluster.Companies(3)}, op.options...)
-	if op.packed {
-		w.nodes = 3
+	if op.packed { // the nodes share a host, so companies with different owners are packed too
 		w.options = append(w.options, testcluster.Packed)
 	}
 	if op.small {
