@@ -150,15 +150,32 @@ func (c *conn) Write(p []byte) (n int, err error) {
 		if err := c.failure("write", s, c.writeDeadline, now); err != nil {
 			return n, err
 		}
-		if k := min(len(p)-n, window-s.size); k > 0 {
+
+		space, later := s.space(now)
+		k := min(len(p)-n, space)
+		if k > 0 {
 			s.put(p[n:n+k], now)
 			n += k
 		}
 		if n == len(p) {
 			return n, nil
 		}
-		c.host.net.wait(&s.writable, earlier(c.writeDeadline, s.resetAt), nil)
+		if k == 0 {
+			c.host.net.wait(&s.writable, earlier(later, earlier(c.writeDeadline, s.resetAt)), nil)
+		}
 	}
+}
+
+// space returns how many bytes put may get now. If the stream waits for its turn on a Link, later is when that comes.
+func (s *stream) space(now time.Time) (n int, later time.Time) {
+	l := s.lane()
+	if l == nil {
+		return window - s.size, time.Time{}
+	}
+	if turn := s.sent.Add(-linkQueue); turn.After(now) {
+		return 0, turn
+	}
+	return min(window-s.size, l.Burst), time.Time{}
 }
 
 // put sends bytes after those that are still waiting for bandwidth.
@@ -174,7 +191,10 @@ func (s *stream) put(p []byte, now time.Time) {
 	}
 
 	for data := range slices.Chunk(bytes.Clone(p), maxSegment) {
-		if rate := cmp.Or(s.to.inbound, s.from.net.bandwidth); rate > 0 { // the receiver's throttle overrides the bandwidth
+		rate := cmp.Or(s.to.inbound, s.from.net.bandwidth) // the receiver's throttle overrides the bandwidth
+		if l := s.lane(); l != nil {
+			s.sent = l.carry(len(data), s.sent)
+		} else if rate > 0 {
 			s.sent = s.sent.Add(time.Duration(len(data)) * time.Second / time.Duration(rate))
 		}
 		s.segments = append(s.segments, segment{data: data, arrives: s.sent.Add(s.from.latency(s.to))})

@@ -14,5 +14,7 @@
 //
 // A silent connection also fails by itself after KeepAlive, as one does whose keepalive probes get no answer.
 //
+// NewWide limits the bandwidth of each connection, and NewHostBehind that of all connections of one host together.
+//
 // The package starts no goroutines. Next: package testcluster, which runs nodes on this network.
 package memnet

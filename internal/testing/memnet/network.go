@@ -55,8 +55,9 @@ type Host struct {
 	ip        netip.Addr
 	distance  time.Duration // adds to the latency of its connections; see NewWide
 	state     state
-	stalled   bool // the fault Stall is active, so no data gets to it or from it
-	inbound   int  // the bandwidth that Throttle has set, or 0
+	stalled   bool  // the fault Stall is active, so no data gets to it or from it
+	inbound   int   // the bandwidth that Throttle has set, or 0
+	up, down  *lane // nil unless it is behind a Link
 	listeners map[uint16]*listener
 	conns     map[*conn]struct{}
 	silenced  []*stream // the streams that its faults have silenced, which Boot resets
