@@ -22,11 +22,11 @@ func WithStepTimeout(ctx context.Context, timeout time.Duration) context.Context
 
 // Step returns the context for one step, such as a request with its retries. It returns ctx itself if that has no step timeout. It
 // also does so if the deadline of ctx has changed since WithStepTimeout, because whoever set the new deadline knows better how long
-// that part of the work may take.
+// that part of the work may take. The timeout of a step is an idle timeout (see Renew).
 func Step(ctx context.Context) (context.Context, context.CancelFunc) {
 	if limit, _ := ctx.Value(stepKey{}).(stepLimit); limit.timeout > 0 {
 		if deadline, _ := ctx.Deadline(); deadline.Equal(limit.deadline) {
-			return context.WithTimeout(ctx, limit.timeout)
+			return WithIdleTimeout(ctx, limit.timeout)
 		}
 	}
 	return ctx, func() {}
