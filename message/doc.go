@@ -455,7 +455,8 @@
 // Older programs refuse such a hello, so they never receive an entry that they cannot apply.
 //
 // After the hello, the client sends request frames, whose payload is an encoded message. It may pipeline requests, and replies
-// arrive in any order. For a request with the flag NeedCallback, the node first sends an alive frame.
+// arrive in any order. For a request with the flag NeedCallback, the node first sends an alive frame. While a frame from the
+// client takes more than 30 ms to arrive, the node also sends alive frames with ID 0, which belong to no request.
 //
 // The client may connect to each node that it needs, or send everything over one connection. A node forwards frames that have
 // another destination, up to 4096 requests per client at a time. If it cannot forward one, it sends a failed frame: u8 code, u8 1
@@ -470,7 +471,7 @@
 //   - While members of the registers are down, a node may also send a client one REGLAYOUT. Clients from before format 8 reply
 //     InvalidArgument, and then get a register configuration without those members (docs/design/registers.md).
 //
-// A node closes a connection if it receives anything other than a frame, or if the client does not read its replies for 10 s. It
+// A node closes a connection if it receives anything other than a frame, or if the client reads nothing of its replies for 10 s. It
 // accepts 4096 connections. Package transport describes the rest: connection classes, relaying and Raft's frames.
 //
 // # 13. Operations

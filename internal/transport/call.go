@@ -170,7 +170,11 @@ func (t *Transport) sendRequest(f *frame, m *message.Message, w pendingRequest) 
 		e.To = f.dst
 		return 0, e
 	}
+	return t.sendThrough(l, q, f, m, w)
+}
 
+// sendThrough is sendRequest for a given queue, whose frames are subject to the conditions of link l.
+func (t *Transport) sendThrough(l *link, q *queue, f *frame, m *message.Message, w pendingRequest) (uint64, *LinkError) {
 	// Register the request before queuing it, because the reply may arrive before this function returns.
 	w.to = f.dst
 	w.queue = q

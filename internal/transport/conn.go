@@ -36,6 +36,7 @@ type conn struct {
 	incarnation uint64         // the peer's, from its hello
 	class       class          // message, Raft or bulk
 	link        *link          // this side's state for the peer; nil if the peer is a client
+	dialedFor   *link          // the link whose dialer has the connection; not link if the peer relays; nil if it was accepted
 	queue       *queue         // the frames that wait to be sent
 	address     string         // the peer's host:port
 	credential  string         // names the peer's token or certificate
@@ -121,7 +122,9 @@ func (c *conn) read() error {
 	if peerIsClient {
 		fullBufferSize = clientBufferSize
 	}
-	r := bufio.NewReaderSize(c.nc, initialBufferSize)
+	socket := &progressReader{c: c}
+	defer socket.endFrame()
+	r := bufio.NewReaderSize(socket, initialBufferSize)
 
 	maxSize := c.class.maxFrameSize()
 	if c.node == message.NoNode { // a client's frames have no list of relays
@@ -150,6 +153,7 @@ func (c *conn) read() error {
 		if err != nil {
 			return c.readFailed(err)
 		}
+		socket.endFrame()
 		if !corked {
 			corked = true
 			c.queue.cork()
@@ -165,7 +169,7 @@ func (c *conn) read() error {
 
 		// Switch to the full buffer once the traffic nearly fills the initial one.
 		if r.Size() < fullBufferSize && f.bodySize()+r.Buffered() > initialBufferSize*3/4 {
-			r = growReader(r, c.nc, fullBufferSize)
+			r = growReader(r, socket, fullBufferSize)
 		}
 		// Return a Raft frame's buffer to the pool, unless the frame was relayed: then the buffer may still be in a send queue.
 		if f.kind == kindRaft && f.dst == c.t.cfg.Self {
@@ -197,6 +201,9 @@ func growReader(r *bufio.Reader, from io.Reader, size int) *bufio.Reader {
 
 // write writes the queued frames as they become due, until the queue is closed or a write fails.
 func (c *conn) write() error {
+	socket := socketOf(c.nc)
+	socket.patience.Store(int64(c.t.cfg.Limits.WriteTimeout))
+
 	var taken []segment
 	var out net.Buffers
 	for {
@@ -213,7 +220,7 @@ func (c *conn) write() error {
 		}
 
 		out = appendBuffers(out[:0], taken)
-		err := c.writeBuffers(out)
+		err := c.writeBuffers(socket, out)
 		clear(out)             // drops the references to the buffers
 		c.queue.written(taken) // frees their space in the queue
 
@@ -241,41 +248,26 @@ func (c *conn) waitForFrames(next int64) {
 	}
 }
 
-// writeBuffers writes out in pieces of at most maxWriteSize. The peer has Limits.WriteTimeout to read each piece.
-func (c *conn) writeBuffers(out net.Buffers) error {
-	for len(out) > 0 {
-		deadline := time.Now().Add(c.t.cfg.Limits.WriteTimeout)
-		if err := c.nc.SetWriteDeadline(deadline); err != nil {
-			return err
-		}
-
-		// Write an oversized buffer piece by piece.
-		if len(out[0]) > maxWriteSize {
-			n, err := c.nc.Write(out[0][:maxWriteSize])
-			if err != nil {
-				return err
-			}
-			c.t.add(bytesOut, n)
-			out[0] = out[0][n:]
-			continue
-		}
-
-		// Otherwise write as many whole buffers as fit in one piece.
-		n := 1
-		size := len(out[0])
-		for n < len(out) && size+len(out[n]) <= maxWriteSize {
-			size += len(out[n])
-			n++
-		}
-		piece := out[:n:n] // WriteTo consumes its receiver
-		wrote, err := piece.WriteTo(c.nc)
-		if err != nil {
-			return err
-		}
-		c.t.add(bytesOut, int(wrote))
-		out = out[n:]
+// writeBuffers writes out to the connection, whose socket is given. It fails if the peer reads nothing for Limits.WriteTimeout.
+func (c *conn) writeBuffers(socket *patientSocket, out net.Buffers) error {
+	size := 0
+	for _, b := range out {
+		size += len(b)
 	}
-	return nil
+
+	err := socket.beginWrite()
+	if err != nil {
+		return err
+	}
+	if _, secure := c.nc.(tlsConn); secure {
+		_, err = out.WriteTo(c.nc) // TLS writes its records to socket
+	} else {
+		err = socket.writeBuffers(&out)
+	}
+	if err == nil {
+		c.t.add(bytesOut, size)
+	}
+	return err
 }
 
 // send queues a frame on this connection, without routing. Replies are sent this way. If m is not nil, its encoding is the

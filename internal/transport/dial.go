@@ -159,6 +159,8 @@ func (o *dialer) noteDirect() {
 func (o *dialer) serve(ctx context.Context, q *queue, c *conn) {
 	t := o.link.t
 	c.queue = q
+	c.dialedFor = o.link
+	q.peer.Store(c.link)
 	o.serving.Add(1)
 	defer o.serving.Add(-1)
 

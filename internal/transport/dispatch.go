@@ -57,6 +57,10 @@ func (c *conn) dispatch(f *frame) error {
 		}
 		return c.handleRequest(f, message.NoNode, role, payload)
 	case kindAlive:
+		if f.id == progressID {
+			c.noteMoved()
+			break
+		}
 		t.link(f.src).noteReply()
 		if w, ok := t.pending.get(f.id, f.src); ok { // the request stays pending
 			w.alive(*f)

@@ -256,6 +256,7 @@ func (o *dialer) superviseRelay(ctx context.Context, c *conn) {
 	direct.Wait()
 
 	// Send no more requests through this connection.
+	c.queue.retired.Store(true)
 	o.mu.Lock()
 	if o.queue == c.queue {
 		o.queue = nil
@@ -279,15 +280,24 @@ func (o *dialer) superviseRelay(ctx context.Context, c *conn) {
 func (o *dialer) relayWorks(ctx context.Context, c *conn) bool {
 	t, node := o.link.t, o.link.node
 	idle := c.queue.inFlight.Load() == 0
-	if idle || time.Since(t.LastReply(node)) < relayInterval {
+	if idle || time.Since(t.LastReply(node)) < relayInterval || t.Moving(node) {
 		return !c.relayFailed.Load() // set when the relay has reported that it cannot reach a node
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, relayInterval+2*c.roundTrip)
-	defer cancel()
 	begin := time.Now()
-	_, err := t.Call(ctx, node, message.New(message.TEST), nil)
-	return err == nil || t.LastReply(node).After(begin) // a reply to any other request is as good
+	answers := func(timeout time.Duration) bool {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		_, err := t.Call(ctx, node, message.New(message.TEST), nil)
+		return err == nil || t.LastReply(node).After(begin) || t.Moving(node) // a reply to any other request is as good, or a part of one
+	}
+	if answers(relayInterval + 2*c.roundTrip) {
+		return true
+	}
+
+	// If other connections are filling a slow link, this one may be waiting for its turn. Replacing it would only add to the load.
+	linkIsBusy := t.timeOf(t.moved.Load()).After(begin)
+	return linkIsBusy && answers(maxProgressGap)
 }
 
 // recheckDirect dials the node's address until that works. The new connection then replaces the one whose queue is q.

@@ -25,6 +25,7 @@ type link struct {
 	node       message.NodeID
 	heard      atomic.Int64               // timestamp of the last frame from the node; 0 if none
 	replied    atomic.Int64               // timestamp of its last reply to this node; 0 if none
+	moved      atomic.Int64               // timestamp of the last progress of a slow frame on a client's connection; 0 if none
 	peer       atomic.Pointer[Peer]       // nil if no address is known
 	conditions atomic.Pointer[conditions] // nil if there is no fault and no latency
 	dialers    [numClasses]dialer         // by class, each maintains the connection that this side dials
@@ -145,8 +146,8 @@ func (t *Transport) Delay(to message.NodeID) time.Duration {
 	return 0
 }
 
-// Heard returns when the last frame from a node arrived, directly or relayed, or the zero time if none has. It shows that the
-// node is running, but not that it can be reached: see LastReply.
+// Heard returns when the last frame from a node arrived, directly or relayed, or the zero time if none has. For a client, a
+// part of a frame counts too. It shows that the node is running, but not that it can be reached: see LastReply.
 func (t *Transport) Heard(from message.NodeID) time.Time {
 	if l := t.link(from); l != nil {
 		return t.timeOf(l.heard.Load())

@@ -142,6 +142,13 @@ func (p *pendingTable) get(id uint64, from message.NodeID) (pendingRequest, bool
 	return w, ok && w.to == from
 }
 
+// queueOf returns the queue through which a request was sent, or nil if the request is not pending.
+func (p *pendingTable) queueOf(id uint64) *queue {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.requests[id].queue
+}
+
 // take is like get, but also removes the request.
 func (p *pendingTable) take(id uint64, from message.NodeID) (pendingRequest, bool) {
 	p.mu.Lock()

@@ -12,7 +12,7 @@ import (
 const (
 	segmentSize  = 64 << 10 // size of the pooled buffers that small frames share
 	minZeroCopy  = 16 << 10 // payloads of at least this size are written without copying
-	maxWriteSize = 1 << 20  // bytes written under one write deadline
+	maxWriteSize = 1 << 20  // about the most that the writer takes from its queue at once
 )
 
 var segmentPool = sync.Pool{
@@ -51,6 +51,9 @@ type queue struct {
 	maxBytes int
 	wake     chan struct{} // capacity 1; signals that there are frames to take, or that the queue was closed
 	inFlight atomic.Int32  // requests sent through the queue that await a reply
+
+	peer    atomic.Pointer[link] // the node at the other end of a dialed connection; nil until the dial has succeeded
+	retired atomic.Bool          // the connection is relayed, and takes no more requests (fallback.go)
 
 	// registering is read-locked by a sender from the registration of its request until that is queued or rejected.
 	// unsentRequests locks it to wait for those senders.

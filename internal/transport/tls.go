@@ -44,8 +44,11 @@ func (s *TLS) check(listens bool) error {
 // carry their length, so truncation is detected without the alert.
 type tlsConn struct{ *tls.Conn }
 
-// NetConn returns the socket itself, which hasUnread needs. Both handshakes wrap the socket in a firstBytes, which this removes.
-func (s tlsConn) NetConn() net.Conn { return s.Conn.NetConn().(*firstBytes).Conn }
+// socket returns what is below TLS. Both handshakes wrap it in a firstBytes, which this removes.
+func (s tlsConn) socket() *patientSocket { return s.Conn.NetConn().(*firstBytes).Conn.(*patientSocket) }
+
+// NetConn returns the socket itself, which hasUnread needs.
+func (s tlsConn) NetConn() net.Conn { return s.socket().Conn }
 
 func (s tlsConn) Close() error { return s.NetConn().Close() }
 
@@ -61,7 +64,7 @@ func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 		return nc, true
 	}
 
-	first := &firstBytes{Conn: nc}
+	first := &firstBytes{Conn: &patientSocket{Conn: nc}}
 	s := tlsConn{tls.Server(first, t.cfg.TLS.Server)}
 	err := s.Handshake() // returns when the deadline passes or nc is closed
 	if err == nil {
@@ -164,7 +167,7 @@ func (t *Transport) clientTLS(nc net.Conn, address string) (net.Conn, error) {
 	c.ServerName = host
 	c.NextProtos = []string{Protocol, "http/1.1"} // the HTTP port of an older node refuses a list that lacks http/1.1
 
-	first := &firstBytes{Conn: nc} // lets the error say whether the peer uses TLS at all
+	first := &firstBytes{Conn: &patientSocket{Conn: nc}} // lets the error say whether the peer uses TLS at all
 	s := tlsConn{tls.Client(first, c)}
 	if err := s.Handshake(); err != nil {
 		return nil, explainTLSError(err, first)

@@ -103,7 +103,7 @@ type Limits struct {
 	Connections      int           // accepted connections past the handshake (4096); further ones are refused
 	HandshakeTimeout time.Duration // timeout of the handshake, including TLS (3 s)
 	Dial             time.Duration // timeout for connecting, including the handshake (3 s)
-	WriteTimeout     time.Duration // time for the peer to read 1 MiB (10 s); a slower peer is disconnected
+	WriteTimeout     time.Duration // how long the peer may read nothing while a write waits (10 s); it is then disconnected
 }
 
 func (l Limits) withDefaults() Limits {
@@ -144,7 +144,8 @@ type Transport struct {
 	handshakes auth.Pending               // accepted connections whose handshake is in progress
 	keys       atomic.Pointer[[]auth.Key] // the keys that this side can prove, besides those of the Guard
 
-	// Only a client uses these three.
+	// Only a client uses these four.
+	moved       atomic.Int64             // the latest link.moved of any link
 	onlyCluster atomic.Uint64            // the only cluster that it connects to; 0 means any
 	seeds       atomic.Pointer[[]string] // see SetSeeds; nil if there are none
 	inside      atomic.Bool              // some node has been reached at its own address, rather than through a seed
