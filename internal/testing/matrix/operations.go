@@ -174,6 +174,7 @@ func rareOperations() []Operation {
 		},
 		{Name: "slow disks", perform: outage(slowDisks), nodes: 3, family: resources},
 		{Name: "slow network", perform: outage(slowNetwork), nodes: 3, family: outages},
+		{Name: "slow client", perform: slowClient, family: resources},
 		{Name: "idle", perform: idle, family: resources},
 		{Name: "abandoned upload", perform: abandonUpload, family: resources},
 		{Name: "killed restore in format 7", perform: killedRestore, options: []testcluster.Option{testcluster.Format(7)}},

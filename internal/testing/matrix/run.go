@@ -215,16 +215,17 @@ func (r *run) checkCluster() {
 
 // startLoad starts the workloads, with clients of their own.
 func (r *run) startLoad(cluster func() *testcluster.Cluster, urls func() []string) *workload.Set {
-	routes := rand.New(rand.NewPCG(r.cfg.Seed, 1)) // decides which clients connect through a load balancer
+	routes := rand.New(rand.NewPCG(r.cfg.Seed, 1)) // decides which clients connect through a load balancer or a slow link
 	dial := func() *client.Heap {
 		id := oneOf(r.dice, slices.Sorted(maps.Keys(cluster().Nodes))...)
+		o := r.world.clientOptions(cluster(), routes)
 		if routes.IntN(4) == 0 {
-			return dialBalancer(cluster(), routes, urls).Heap
+			return dialBalancer(cluster(), routes, o, urls).Heap
 		}
-		return cluster().Dial(id).Heap
+		return cluster().DialWith(cluster().Address(id), o).Heap
 	}
 	dialRelayed := func() *client.Heap {
-		return dialThrough(cluster(), testcluster.Balancer{Sticky: true}, urls).Heap
+		return dialThrough(cluster(), testcluster.Balancer{Sticky: true}, cluster().Options(), urls).Heap
 	}
 
 	load, err := workload.Start(r.ctx, workload.Config{
