@@ -33,15 +33,22 @@ type attempt struct {
 	lease      *leases.Held // set if it goes to the holder of this lease, which need not be the leader
 	tag        uint64       // identifies it in events
 	id         uint64       // identifies it to the carrier
+
+	// These matter only once it is late.
+	transit       transit   // whether it or its reply may still be queued on a slow link
+	copyAsksAlive bool      // the copy that waits for transit's barrier will ask for an ALIVE
+	renews        bool      // it has renewed the caller's timeout
+	silentAt      time.Time // when its node was last found silent; zero if it never was
 }
 
-// attemptEvent is a sign of life, a reply or an error for the attempt with the given tag.
+// attemptEvent is news of the attempt with the given tag. Unless alive or barrier is set, it ends the attempt, with m or err.
 type attemptEvent struct {
-	tag   uint64
-	at    time.Time        // when it arrived
-	alive bool             // it is an ALIVE; otherwise it ends the attempt, with m or err
-	m     *message.Message // the reply
-	err   error            // the transport's error
+	tag     uint64
+	at      time.Time        // when it arrived
+	alive   bool             // it is an ALIVE
+	barrier bool             // the barrier that follows the attempt has passed (transit.go)
+	m       *message.Message // the reply
+	err     error            // the transport's error
 }
 
 // eventQueue is a request's transport.Sink. It is the only part of a request that other goroutines use.
@@ -75,6 +82,9 @@ type attemptSet struct {
 	askedAlive   bool          // an attempt has asked for an ALIVE
 	lastDuration time.Duration // how long the latest reply took to arrive
 	timePassed   bool          // something was sent or waited for, so request.begin is no longer the current time
+
+	questions    map[message.NodeID]*leaderQuestion // the last one to each node (findleader.go); nil if there are none
+	slowAttempts int                                // the number of attempts that have renewed the caller's timeout
 
 	// Storage for the first attempt and for inFlight, so that the usual request allocates nothing.
 	first       attempt
@@ -116,6 +126,7 @@ func (s *attemptSet) find(tag uint64) *attempt {
 
 // remove removes an attempt from inFlight.
 func (s *attemptSet) remove(t *attempt) {
+	t.transit.dropBarrier()
 	if i := slices.Index(s.inFlight, t); i >= 0 {
 		s.inFlight = slices.Delete(s.inFlight, i, i+1)
 	}
@@ -139,6 +150,16 @@ func (s *attemptSet) inFlightTo(to message.NodeID) (n int, first, last *attempt)
 	return n, first, last
 }
 
+// moving returns an attempt that is probably still crossing a slow link, or whose reply is, or nil if there is none.
+func (s *attemptSet) moving() *attempt {
+	for _, t := range s.inFlight {
+		if t.transit.isMoving() {
+			return t
+		}
+	}
+	return nil
+}
+
 // settled reports whether the carrier has nothing more to post: all attempts have ended, and none has asked for an ALIVE.
 // request.close reuses a request only then.
 func (s *attemptSet) settled() bool { return s.ended == s.started && !s.askedAlive }
@@ -159,10 +180,16 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 	if r.tooSoonToResend(to) || !r.wanted(ctx) {
 		return nil, message.NoNode
 	}
-	sent := r.send(to, false) // ask for an ALIVE only if the node seems unresponsive
+	if r.mustFindLeader(to) {
+		reply, leader := r.askWhoLeads(ctx, to)
+		if leader != to {
+			return reply, leader
+		}
+	}
+	sent := r.sendUnlessQueued(to, false) // ask for an ALIVE only if the node seems unresponsive
 
-	// w has the state of the wait for this node. beginWait, afterAlive and afterTimer (retry.go) update it, and each returns how
-	// long the timer should run next.
+	// w has the state of the wait for this node. beginWait, afterAlive, afterBarrier and afterTimer (retry.go) update it, and
+	// each returns how long the timer should run next.
 	var w nodeWait
 	delay := r.beginWait(&w, sent)
 	timer := r.attempts.resetTimer(delay)
@@ -179,6 +206,11 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 			case t.to == to && event.alive: // this node has confirmed that it has the request
 				delay := r.afterAlive(&w)
 				timer = r.attempts.resetTimer(delay)
+			case event.barrier:
+				if t == w.attempt && t.transit.barrierPassed() && r.wanted(ctx) { // an ALIVE may have discarded it
+					delay := r.afterBarrier(&w)
+					timer = r.attempts.resetTimer(delay)
+				}
 			case t == w.attempt: // the newest attempt at this node was refused, or has failed
 				return nil, redirect
 			}
@@ -205,6 +237,23 @@ func (r *request) wanted(ctx context.Context) bool {
 		return ctx.Err() == nil
 	}
 	return stall.CallerWaiting(ctx)
+}
+
+// sendUnlessQueued is send, unless the last attempt at the node or its reply may still be queued. It then returns that attempt, which
+// a barrier now follows.
+func (r *request) sendUnlessQueued(to message.NodeID, askAlive bool) *attempt {
+	_, _, last := r.attempts.inFlightTo(to)
+	if last == nil {
+		return r.send(to, askAlive)
+	}
+
+	events, event := r.attempts.events, attemptEvent{tag: last.tag, barrier: true} // the callback must not use r
+	if last.transit.mayBeQueued(func() { events.post(event) }) {
+		// Decide this now, because after the barrier's reply every node seems responsive.
+		last.copyAsksAlive = askAlive || !r.h.seemsResponsive(to, time.Now())
+		return last
+	}
+	return r.send(to, askAlive)
 }
 
 // send starts an attempt at a node. If askAlive is set, it asks for an ALIVE even if the node seems responsive.
@@ -235,6 +284,7 @@ func (r *request) send(to message.NodeID, askAlive bool) *attempt {
 	}
 	r.attempts.inFlight = append(r.attempts.inFlight, t)
 	t.id = h.cfg.Carrier.Ask(to, m, r.attempts.events, t.tag)
+	t.transit = h.beginTransit(to, t.id, t.at)
 
 	// A side concern of two-phase commit: concludeAsync, which commits the participants in the background, waits until each
 	// commit has been sent once.

@@ -10,6 +10,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/command/listing"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -39,17 +40,23 @@ func (h *Heap) refuseOversized(m *message.Message) *message.Message {
 
 // start sends the request to a node and calls done with the reply.
 func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
+	id := h.submit(to, m, done)
+	return func() { h.cfg.Carrier.Forget(id) }
+}
+
+// submit is start, but returns the carrier's ID of the request, or 0 if it has refused the request itself.
+func (h *Heap) submit(to message.NodeID, m *message.Message, done func(*message.Message, error)) (id uint64) {
 	if a := h.refuseOversized(m); a != nil {
 		done(a, nil)
-		return func() {}
+		return 0
 	}
-	id := h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, done), 0)
-	return func() { h.cfg.Carrier.Forget(id) }
+	return h.cfg.Carrier.Ask(to, m, transport.Funcs(nil, done), 0)
 }
 
 // call sends a request to one node, leader or not, and returns rpc.ErrSilent if there is no reply within limit. It adds the
 // slack (the delay of a slow network) to limit, and waits at least for nodeTimeout, so a limit of 0 selects the usual wait. A
-// link can lose the request or the reply without any error, so call sends copies of a request that is safe to repeat.
+// link can lose the request or the reply without any error, so call sends copies of a request that is safe to repeat,
+// unless it may still be queued (transit.go).
 func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, limit time.Duration) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -61,16 +68,19 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 	begin := time.Now()
 	trace := h.tracer()
 
-	// Decide whether to send copies. If not, resend stays nil and never fires.
+	// A call that may take long checks on its request at intervals. Otherwise check stays nil and never fires.
 	timeout := h.nodeTimeout(to)
 	interval := max(firstResendInterval, 2*timeout)
 	inNode := h.cfg.Runs != nil
 	local := inNode && to == h.cfg.Home // the node is this process, so no link can lose a message
-	var resend <-chan time.Time
-	if limit > interval && !local && m.Repeatable() {
+	var check <-chan time.Time
+	if limit > interval && !local {
+		check = time.After(interval)
+	}
+	sendsCopies := check != nil && m.Repeatable()
+	if sendsCopies {
 		m.Client = h.id
 		m.Seq = rand.Uint64() | 1 // never 0; the node recognizes the copies by it
-		resend = time.After(interval)
 	}
 
 	m.Target = to
@@ -90,14 +100,43 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 		default: // another copy was answered first
 		}
 	}
-	forgetOriginal := h.start(to, m, deliver)
-	defer forgetOriginal()
-	forgetCopy := func() {} // only the original and the newest copy stay open
-	defer func() { forgetCopy() }()
+	original := h.submit(to, m, deliver)
+	defer h.cfg.Carrier.Forget(original)
+	newest := h.beginTransit(to, original, begin)
+	forgetCopy := func() { // only the original and the newest copy stay open
+		newest.dropBarrier()
+		if newest.id != original {
+			h.cfg.Carrier.Forget(newest.id)
+		}
+	}
+	defer forgetCopy()
+
+	barrierPassed := make(chan struct{}, 1)
+	sendCopy := func() {
+		if !sendsCopies || newest.mayBeQueued(func() { wait.Signal(barrierPassed) }) {
+			return
+		}
+		forgetCopy()
+		id := h.submit(to, m, func(a *message.Message, err error) {
+			// A node of an older release executes every copy, and may reply Busy because it is still working on the
+			// original. Ignore that reply.
+			var status message.Code
+			if err == nil {
+				status = a.Status
+			} else {
+				status = message.CodeOf(err)
+			}
+			if status != message.Busy {
+				deliver(a, err)
+			}
+		})
+		newest = h.beginTransit(to, id, time.Now())
+	}
 
 	// If limit is the largest duration, adding the slack overflows. max then selects limit itself.
 	timer := time.NewTimer(max(limit, timeout, limit+caller{h}.Slack(to)))
 	defer timer.Stop()
+	checked := begin
 	for {
 		select {
 		case o := <-done:
@@ -106,23 +145,18 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 				trace(Event{After: time.Since(begin), Message: &c})
 			}
 			return o.m, o.err
-		case <-resend:
-			forgetCopy()
-			forgetCopy = h.start(to, m, func(a *message.Message, err error) {
-				// A node of an older release executes every copy, and may reply Busy because it is still working on the
-				// original. Ignore that reply.
-				var status message.Code
-				if err == nil {
-					status = a.Status
-				} else {
-					status = message.CodeOf(err)
-				}
-				if status != message.Busy {
-					deliver(a, err)
-				}
-			})
+		case <-check:
 			interval = max(interval, min(2*interval, rpc.MaxResendInterval))
-			resend = time.After(interval)
+			check = time.After(interval)
+			if newest.id == original && newest.movedSince(checked) { // copies must not prolong the call forever
+				wait.Renew(ctx, interval)
+			}
+			checked = time.Now()
+			sendCopy()
+		case <-barrierPassed:
+			if newest.barrierPassed() && !newest.justArrived() {
+				sendCopy()
+			}
 		case <-timer.C:
 			return nil, rpc.ErrSilent
 		case <-ctx.Done():

@@ -80,3 +80,9 @@ func (c caller) Slack(n message.NodeID) time.Duration {
 	}
 	return 0
 }
+
+// Moving reports whether a long message is crossing a slow link to or from a node.
+func (c caller) Moving(n message.NodeID) bool {
+	carrier, ok := c.h.cfg.Carrier.(*connCarrier)
+	return ok && carrier.Moving(n)
+}

@@ -300,6 +300,14 @@ func (w *connCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sin
 	return w.Transport.Ask(to, m, s, tag)
 }
 
+// hasGivenUp reports whether a request is on a connection whose relay has failed, so that a copy of it would take another route.
+func (w *connCarrier) hasGivenUp(to message.NodeID, id uint64) bool {
+	if d := w.dir.Load(); len(d.Settings.Topology) > 0 {
+		w.checkEntryNode(d) // a move closes the connection, which ends the request
+	}
+	return w.Retired(id) && !w.Moving(to)
+}
+
 const (
 	entryProbeAfter   = 300 * time.Millisecond // of silence, before the entry node is probed
 	entryProbeTimeout = 400 * time.Millisecond // for the reply to that probe
@@ -313,7 +321,7 @@ func (w *connCarrier) checkEntryNode(d *message.Directory) {
 	entry := w.entryNode(d, moves).ID
 	heard := w.Heard(entry)
 	probedAt := w.probedAt.Load()
-	if now.Sub(heard) < entryProbeAfter {
+	if now.Sub(heard) < entryProbeAfter || w.Moving(entry) {
 		return
 	}
 

@@ -197,6 +197,8 @@
 //	intent.go     what the caller asked for: the values of its context
 //	route.go      where the next attempt goes
 //	attempt.go    the attempts in flight
+//	transit.go    whether an attempt or its reply may still be queued on a slow link
+//	findleader.go the short reads that find the leader for a large request
 //	outcome.go    what is known about the outcome, and above all whether the request may have been applied
 //	hold.go       whether it waits because of the injected fault `raft hold`
 //	retry.go      the rules: for each kind of reply or failure, whether, where and when the request is sent again
@@ -209,7 +211,7 @@
 //	attempt       one transmission of a request to one node. Under an idempotency key, also one whole try at the caller's request.
 //	round         one pass over the owners of a company
 //	refusal       a reply whose status is not Done. A final reply, which may be a refusal, is one that the request does not retry.
-//	sign of life  any message from a node. A node confirms with ALIVE that it has a request, if the request asks for that.
+//	sign of life  any bytes from a node. A node confirms with ALIVE that it has a request, if the request asks for that.
 //	silent        of a node: it gave no sign of life in time, or its link failed
 //	slack         the extra time that a reply may take because the network or the disks are slow
 //	in doubt      of a change: it may or may not have been applied

@@ -36,9 +36,10 @@ func (r *request) drainEvents(ctx context.Context) *message.Message {
 // handleEvent handles an event of the attempt t. It returns the final reply, if the event is one. Otherwise the second result
 // is the node that a redirect names, or NoNode.
 //
-// t is nil if the event's attempt was abandoned, or belonged to an earlier use of this request. Such an event is ignored.
+// t is nil if the event's attempt was abandoned, or belonged to an earlier use of this request. Such an event is ignored, and so is
+// a barrier, which only wakes ask.
 func (r *request) handleEvent(ctx context.Context, t *attempt, event attemptEvent) (*message.Message, message.NodeID) {
-	if t == nil {
+	if t == nil || event.barrier {
 		return nil, message.NoNode
 	}
 	if !event.alive {
@@ -87,6 +88,7 @@ func (r *request) handleAlive(t *attempt, took time.Duration) {
 		r.h.latency.liveness.Add(t.to, took)
 	}
 	t.alive = true
+	t.transit.noteArrival()
 	r.route.clearSilent(t.to)
 	r.traceMessage(&message.Message{Op: message.ALIVE, Source: t.to, Target: message.NoNode, Final: message.NoNode})
 }

@@ -165,6 +165,10 @@ func (r *request) close() {
 
 	for _, t := range s.inFlight {
 		h.cfg.Carrier.Forget(t.id)
+		t.transit.dropBarrier()
+	}
+	for _, q := range s.questions {
+		h.cfg.Carrier.Forget(q.id)
 	}
 	for _, id := range s.probes {
 		h.cfg.Carrier.Forget(id)
@@ -330,7 +334,11 @@ func (r *request) try(ctx context.Context, to message.NodeID) (end result, over 
 // backoff waits after a round in which no owner served the request. It returns a final reply that arrives meanwhile, and whether
 // there is no time for another round. A late redirect ends the wait early.
 func (r *request) backoff(ctx context.Context, round int) (_ *message.Message, outOfTime bool) {
-	r.notifyIfSlow(ctx)
+	if t := r.attempts.moving(); t != nil { // the link delivers in bursts, between which the node has seemed silent
+		r.renewTimeout(ctx, t, 0)
+	} else {
+		r.notifyIfSlow(ctx)
+	}
 	if r.refreshesAfter(round) {
 		r.h.refresh(ctx)
 	}

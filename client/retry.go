@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/rtt"
 	"dmalloc/client/leases"
 	"dmalloc/internal/core/backoff"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -43,6 +44,10 @@ import (
 // while a recent attempt to it is in flight (tooSoonToResend). The rounds go on until the context ends, or until isHopeless
 // or declinesHold.
 //
+// Two rules keep the client from flooding a slow link. An attempt is not sent to the same node again while it or its reply may still
+// be queued (transit.go). And a large request goes only to a node that is known to lead, so the others are first asked who does
+// (findleader.go).
+//
 // Every attempt has the same sequence number, so the company applies at most one. Three kinds of retries are elsewhere. A request
 // that the user has confined to one node follows rpc.AskFixedNode, and a message about a node itself follows Heap.call. After a
 // final refusal such as Elsewhere, OutOfMemory or Conflict, the caller may send a new request, with a new sequence number.
@@ -50,6 +55,7 @@ import (
 const (
 	maxRedirects          = 3           // that are followed in a row
 	maxAttemptsPerNode    = 4           // in flight; a further attempt replaces the oldest
+	maxSlowAttempts       = 3           // that renew the caller's timeout
 	maxRetransmitInterval = time.Second // between two attempts at a node that does not reply
 )
 
@@ -161,12 +167,18 @@ type nodeWait struct {
 	firstHalf bool          // the timer runs for the first half of timeout
 }
 
-// beginWait starts to wait for the node of a new attempt. It returns how long the timer should run.
+// beginWait starts to wait for the node of an attempt, which is new or may still be queued. It returns how long the timer should run.
 func (r *request) beginWait(w *nodeWait, t *attempt) time.Duration {
 	w.attempt = t
 	w.since = t.at
 	w.timeout = r.h.nodeTimeout(t.to)
 	w.firstHalf = true
+	if !t.silentAt.IsZero() { // the request returns to an earlier attempt
+		w.since = time.Now()
+	}
+	if r.hasRevived(t) { // the link delivers in bursts, so tolerate longer pauses
+		w.timeout = max(w.timeout, min(time.Since(t.at), maxRetransmitInterval))
+	}
 	return w.timeout / 2
 }
 
@@ -177,11 +189,35 @@ func (r *request) afterAlive(w *nodeWait) time.Duration {
 	return w.timeout
 }
 
+// afterBarrier sends the copy that has waited for a barrier. It returns how long the timer should run.
+func (r *request) afterBarrier(w *nodeWait) time.Duration {
+	last := w.attempt
+	if last.transit.justArrived() { // the barrier has only shown that much, so it counts as an ALIVE
+		return r.afterAlive(w)
+	}
+	return r.beginWait(w, r.send(last.to, last.copyAsksAlive))
+}
+
+// lastSignOfLife returns when the node of an attempt was last heard, for any request. While the attempt may be queued, the progress of
+// the link counts too, because a node that relays it is heard in place of its own.
+func (r *request) lastSignOfLife(t *attempt) time.Time {
+	heard := r.h.cfg.Carrier.Heard(t.to)
+	if moved := t.transit.moved(); moved.After(heard) {
+		return moved
+	}
+	return heard
+}
+
+// hasRevived reports whether the node of an attempt was found silent, but has given a sign of life since.
+func (r *request) hasRevived(t *attempt) bool {
+	return !t.silentAt.IsZero() && r.lastSignOfLife(t).After(t.silentAt)
+}
+
 // afterTimer handles the expiry of the timer. It returns how long the timer should run next, or false if the node is silent and the
 // round continues.
 func (r *request) afterTimer(ctx context.Context, w *nodeWait) (_ time.Duration, keepWaiting bool) {
 	to := w.attempt.to
-	heard := r.h.cfg.Carrier.Heard(to) // the node's last sign of life, for any request
+	heard := r.lastSignOfLife(w.attempt)
 	heardSince := heard.After(w.since)
 	if w.attempt.alive && len(r.attempts.probes) == 0 { // the node takes long, so find out whether the cluster is slow
 		r.probe(to)
@@ -196,24 +232,44 @@ func (r *request) afterTimer(ctx context.Context, w *nodeWait) (_ time.Duration,
 		return w.timeout - w.timeout/2, true
 
 	case heardSince && time.Since(heard) < w.timeout: // the node is alive, so wait longer
+		r.route.clearSilent(to)
 		r.outcome.forgetRefusals() // only a leader keeps a request this long
 		if r.outcome.logged {      // a read may be a long poll, which waits on purpose
 			r.notifyOfHold(ctx)
 			r.askAboutHold()
 		}
+		next := min(2*w.timeout, max(maxRetransmitInterval, r.h.nodeTimeout(to)))
+		if w.attempt.transit.movedSince(w.since) {
+			r.renewTimeout(ctx, w.attempt, next)
+		}
 		if r.probablyLost(w.attempt, w.timeout) && r.wanted(ctx) {
-			w.attempt = r.send(to, true) // with a request for an ALIVE
+			w.attempt = r.sendUnlessQueued(to, true) // with a request for an ALIVE
 		}
 		w.since = heard
-		w.timeout = min(2*w.timeout, max(maxRetransmitInterval, r.h.nodeTimeout(to)))
+		w.timeout = next
 		return w.timeout, true
 	}
 
 	// The node is silent. That, and no longer a lease, is now the reason for the delay.
+	w.attempt.silentAt = time.Now()
 	r.outcome.record(endUnanswered)
 	r.outcome.leased = false
 	r.noteSilence(to, rpc.ErrSilent)
 	return 0, false
+}
+
+// renewTimeout keeps the caller's idle timeout, if it has one, from expiring while an attempt is on its way over a slow link. next is
+// the time until the request looks again. Only a few attempts may do that, or a request that is refused again and again would last
+// for as long as all its copies take.
+func (r *request) renewTimeout(ctx context.Context, t *attempt, next time.Duration) {
+	if !t.renews {
+		if r.attempts.slowAttempts == maxSlowAttempts {
+			return
+		}
+		r.attempts.slowAttempts++
+		t.renews = true
+	}
+	wait.Renew(ctx, next)
 }
 
 // probablyLost reports whether the network has probably lost an attempt or its reply, given that the node is alive.
@@ -233,6 +289,9 @@ func (r *request) tooSoonToResend(to message.NodeID) bool {
 	n, _, last := r.attempts.inFlightTo(to)
 	if n == 0 {
 		return false
+	}
+	if last.transit.awaitsBarrier() { // nothing would be sent, so the only question is whether to wait for the node again
+		return !r.hasRevived(last)
 	}
 	interval := min(r.h.nodeTimeout(to)<<n, maxRetransmitInterval)
 	return time.Since(last.at) < interval

@@ -84,7 +84,7 @@
 //	REPL7  A panic in a command is an error of that command. It ends neither the shell nor the cluster, and a transaction in
 //	    which it happened cannot be committed.
 //	REPL8  No command waits without making progress, unless waiting is its purpose. The timeout bounds a whole command or, if
-//	    it is long, each of its steps (wait.Step).
+//	    it is long, each of its steps (wait.Step). Bytes that cross a slow link restart the timeout of a step.
 //	REPL9  `_` and `last` never outlive a command that should have set them. If that command fails, is pending or is not run,
 //	    they are unset, and using them is an error that says why (references.go). After a command that the shell cannot identify,
 //	    nothing is changed through them without consent (doubt.go).

@@ -226,18 +226,19 @@ func (c *Call) run() (r Result, err error) {
 	return r, err
 }
 
-// TransferContext returns the context for one part of a transfer of size bytes. A large transfer has no overall deadline, but each
-// part must finish within twice the command timeout.
+// TransferContext returns the context for one part of a transfer of size bytes. A large transfer has no overall deadline, but a
+// part fails if it makes no progress for twice the command timeout.
 func (c *Call) TransferContext(size uint64) (context.Context, context.CancelFunc) {
 	if size <= ChunkSize {
 		return c.RequestContext()
 	}
-	return context.WithTimeout(c.Ctx, 2*c.sh.Timeout)
+	return wait.WithIdleTimeout(c.Ctx, 2*c.sh.Timeout)
 }
 
-// RequestContext returns a context with the command timeout, for one request of a long command.
+// RequestContext returns a context with the command timeout, for one request of a long command. The timeout does not expire while the
+// request's bytes are crossing a slow link.
 func (c *Call) RequestContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(c.Ctx, c.sh.Timeout)
+	return wait.WithIdleTimeout(c.Ctx, c.sh.Timeout)
 }
 
 // restartTimeout gives the command its full timeout again, because the time that a user takes to answer must not count. Ctx keeps

@@ -25,13 +25,19 @@ const (
 	bulkMemory = 4 << 20
 	// itemOverhead is an upper bound of what the encoding of a SetKey adds to its key and value.
 	itemOverhead = 32
+
+	// A company normally has one batch in flight, so that its other writers wait for no more. But a batch takes two round trips,
+	// in which a slow link would be idle. So once a batch has waited for overlapAfter, it may overlap the previous one, as one of
+	// maxOverlapping batches in all companies together.
+	overlapAfter   = 10 * time.Millisecond
+	maxOverlapping = 6
 )
 
 // bulkWriter sets many keys of a table, in large batches that go to all companies in parallel. Each batch is atomic. Put and Close
 // must be called from one goroutine.
 //
-// Put adds each row to the batch of its company. flush hands a full batch to a goroutine, which runs send. A company has at most
-// one batch in flight, while the next one is being filled.
+// Put adds each row to the batch of its company. flush hands a full batch to a goroutine, which runs send. Meanwhile the next
+// one is being filled. No key is in two batches, so their order does not matter.
 type bulkWriter struct {
 	st           *kv.Store
 	schema       *kv.Schema  // as of the start of the import
@@ -40,8 +46,9 @@ type bulkWriter struct {
 	ctx          context.Context
 	batchTimeout time.Duration
 	batches      map[message.CompanyID]*batch
-	maxKeys      int // of a batch
-	maxBytes     int // of a batch
+	maxKeys      int           // of a batch
+	maxBytes     int           // of a batch
+	overlapping  chan struct{} // a semaphore for the batches that do not wait for their company's previous one
 	senders      sync.WaitGroup
 	*outcome     // counts the keys that were written and replaced, and has the first error
 }
@@ -67,6 +74,7 @@ func newBulkWriter(
 		ctx:          ctx,
 		batchTimeout: batchTimeout,
 		batches:      map[message.CompanyID]*batch{},
+		overlapping:  make(chan struct{}, maxOverlapping),
 		maxKeys:      maxKeys,
 		maxBytes:     min(bulkBytes, bulkMemory/companies),
 	}
@@ -117,7 +125,7 @@ func (w *bulkWriter) Put(r tablefile.Row) error {
 	return w.err()
 }
 
-// flush waits for the company's previous batch, and starts sending this one.
+// flush waits for the batch's turn, and starts sending it.
 func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 	if len(b.items) == 0 {
 		return
@@ -126,18 +134,34 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 	b.items = make([]message.Item, 0, len(items))
 	b.data = make([]byte, 0, min(len(b.data), w.maxBytes))
 
-	b.sending <- struct{}{}
+	slot := w.awaitSlot(b)
 	w.senders.Go(func() {
-		defer func() { <-b.sending }()
+		defer func() { <-slot }()
 		if w.err() != nil {
 			return
 		}
-		ctx, cancel := context.WithTimeout(w.ctx, w.batchTimeout)
+		ctx, cancel := wait.WithIdleTimeout(w.ctx, w.batchTimeout)
 		defer cancel()
 		if err := w.send(ctx, c, items); err != nil {
 			w.failure.CompareAndSwap(nil, &err)
 		}
 	})
+}
+
+// awaitSlot waits until a batch may be sent, and returns the semaphore in which it has taken a slot.
+func (w *bulkWriter) awaitSlot(b *batch) chan struct{} {
+	select {
+	case b.sending <- struct{}{}:
+		return b.sending
+	case <-time.After(overlapAfter):
+	}
+
+	select {
+	case b.sending <- struct{}{}:
+		return b.sending
+	case w.overlapping <- struct{}{}:
+		return w.overlapping
+	}
 }
 
 // countExisting returns how many keys of a batch exist, for Imported.Replaced. A key is in doubt if the company cannot tell

@@ -21,6 +21,7 @@ import (
 	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/internal/sys/spool"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -235,7 +236,7 @@ func (im *importer) runIdempotent(r io.Reader) (Imported, error) {
 
 // step returns the context for one request to the cluster.
 func (im *importer) step() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(im.ctx, im.options.Timeout)
+	return wait.WithIdleTimeout(im.ctx, im.options.Timeout)
 }
 
 // findTable looks up the table and the heap's capacity. If the table does not exist, it checks that the import may create it.

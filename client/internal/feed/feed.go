@@ -43,6 +43,12 @@ type Transport interface {
 	NodeTimeout(n message.NodeID) time.Duration
 }
 
+// slowLink is implemented by a Transport that can tell a slow link from a silent node.
+type slowLink interface {
+	// Moving reports whether a long message is crossing a slow link to or from a node, so that other replies have to wait.
+	Moving(n message.NodeID) bool
+}
+
 // Source polls the feeds of a cluster for one client.
 type Source struct {
 	Caller    rpc.Caller
@@ -197,6 +203,11 @@ func (s *Source) poll(
 			}
 			return o.m, o.m.Err()
 		case <-ping.C:
+			if link, ok := s.Transport.(slowLink); ok && link.Moving(to) { // it may be the reply, which a new poll would only repeat
+				begin = time.Now()
+				continue
+			}
+
 			heard := s.Transport.LastHeard(to)
 			if heard.Before(begin) {
 				heard = begin

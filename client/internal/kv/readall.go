@@ -280,7 +280,7 @@ func (v *tableViews) page(
 	from []byte,
 	patience time.Duration,
 ) (rows []message.Row, next []byte, err error) {
-	ctx, cancel := context.WithTimeout(caller, patience)
+	ctx, cancel := wait.WithIdleTimeout(caller, patience)
 	defer cancel()
 
 	// The view exists only on the node that opened it, so ask that node, even if it no longer leads the company.

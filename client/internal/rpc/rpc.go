@@ -67,12 +67,7 @@ func Ask(ctx context.Context, c Caller, company message.CompanyID, m *message.Me
 func AskNode(ctx context.Context, c Caller, n message.NodeID, m *message.Message) (*message.Message, error) {
 	ctx, cancel := wait.Step(ctx)
 	defer cancel()
-	// Call needs a time limit. If ctx has no deadline, use one that is in effect unlimited.
-	maxWait := 24 * time.Hour
-	if end, ok := ctx.Deadline(); ok {
-		maxWait = time.Until(end)
-	}
-	a, err := c.Call(ctx, n, m, maxWait)
+	a, err := c.Call(ctx, n, m, 24*time.Hour) // in effect, only ctx limits the wait, and its deadline may move (wait.Renew)
 	if errors.Is(err, ErrSilent) || errors.Is(err, context.DeadlineExceeded) {
 		return nil, message.Errorf(message.Unavailable, "node %s is unreachable", n)
 	}
