@@ -74,6 +74,8 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 		return
 	}
 
+	batch.Requests = filterMessages(batch.Requests, isNeeded) // an older program sends SnapshotReceived
+
 	h := t.scheduler.h
 	if h.diverged(batch.Requests) { // the leader's log contradicts ours, so the node is exiting (OWNER19)
 		return
@@ -294,12 +296,16 @@ func validShard(shard uint64) bool {
 func isLocal(t pb.MessageType) bool {
 	switch t {
 	case pb.LocalTick, pb.Election, pb.LeaderHeartbeat, pb.ConfigChangeEvent, pb.SnapshotStatus,
-		pb.Unreachable, pb.CheckQuorum, pb.BatchedReadIndex, pb.SnapshotReceived, pb.LogQuery:
+		pb.Unreachable, pb.CheckQuorum, pb.BatchedReadIndex, pb.LogQuery:
 		return true
 	}
 	_, known := pb.MessageType_name[int32(t)]
 	return !known
 }
+
+// isNeeded is false for SnapshotReceived, with which a follower confirms a snapshot. Dragonboat would only turn it into a status
+// that waits for days (ticks.go), and an older program refuses the whole batch that has it.
+func isNeeded(m *pb.Message) bool { return m.Type != pb.SnapshotReceived }
 
 func (t *raftTransport) Name() string { return "dmalloc" }
 
@@ -348,6 +354,7 @@ func (c *connection) Close() {}
 // SendMessageBatch silently drops a batch that cannot be sent. After an error, Dragonboat would back off from the peer for longer
 // than the Sender needs to reconnect.
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
+	b.Requests = filterMessages(b.Requests, isNeeded)
 	// A held replica's messages are already in the queue of its hold, so these copies are discarded.
 	b.Requests = c.t.scheduler.h.withoutHeld(b.Requests)
 	c.t.scheduler.observeOutgoing(c.to, b.Requests)

@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -82,5 +83,51 @@ func TestInboxRefusesLocalMessageTypes(t *testing.T) {
 		if in.Batch(1, 2, b); (len(delivered) == 2) != crosses || (in.Refused.Load() == 0) != crosses {
 			t.Errorf("%s: %d messages delivered, %d batches refused", kind, len(delivered), in.Refused.Load())
 		}
+	}
+}
+
+// batchRecorder is a Sender that keeps the last batch.
+type batchRecorder struct {
+	Sender
+	last []byte
+}
+
+func (s *batchRecorder) SendRaft(_ message.NodeID, _ uint64, parts ...[]byte) error {
+	s.last = slices.Concat(parts...)
+	return nil
+}
+
+// Both sides drop the message, because during an upgrade either of them may be an older program.
+func TestSnapshotReceivedIsDroppedAlone(t *testing.T) {
+	var (
+		in        Inbox
+		out       batchRecorder
+		delivered []pb.Message
+	)
+	h := emptyHost(Config{Inbox: &in, Carrier: &out})
+	h.guard, h.traffic, h.votes = &leaseGuard{}, &traffic{}, &voteTracer{}
+	deliver := func(b pb.MessageBatch) { delivered = b.Requests }
+	tr := (&transportFactory{h}).Create(config.NodeHostConfig{DeploymentID: 7}, deliver, nil).(*raftTransport)
+	if err := tr.Start(); err != nil {
+		t.Fatal(err)
+	}
+	batch := tr.newBatch([]pb.Message{
+		{Type: pb.SnapshotReceived, From: 1, To: 2, ShardID: 1},
+		{Type: pb.NoOP, From: 1, To: 2, ShardID: 1, Term: 5},
+	})
+	batch.SourceAddress = target(h.cfg.Settings.Cluster, 1, 2)
+	onlyOther := func(all []pb.Message) bool { return len(all) == 1 && all[0].Type == pb.NoOP }
+
+	in.Batch(1, 2, pb.MustMarshal(&batch))
+	if !onlyOther(delivered) || in.Refused.Load() != 0 {
+		t.Errorf("delivered %v and refused %d batches, want only the NoOP and no refusal", delivered, in.Refused.Load())
+	}
+
+	c := &connection{t: tr, lastSent: sentIndexes{}}
+	if err := c.SendMessageBatch(batch); err != nil {
+		t.Fatal(err)
+	}
+	if sent, err := decodeBatch(out.last); err != nil || !onlyOther(sent.Requests) {
+		t.Errorf("sent %v, %v; want only the NoOP", sent, err)
 	}
 }

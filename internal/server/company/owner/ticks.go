@@ -8,13 +8,15 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/server/company/owner/raftpeek"
 )
 
 // dragonboatTick is the period of Dragonboat's own ticker. It is so long because the tick scheduler supplies the real ticks.
 // This has two side effects, and this file compensates for both:
 //   - Dragonboat converts a timeout to ticks by dividing it by this period. timeout therefore scales timeouts up.
 //   - Dragonboat waits for several of its own ticks before it tells Raft the result of sending a snapshot. snapshotSent
-//     therefore delivers that result itself.
+//     therefore delivers that result itself, and dropDelayedStatuses removes Dragonboat's copy.
 //
 // When the ticker does fire, it sets Dragonboat's clock for timeouts back until the tick scheduler's next tick. A request at
 // that moment may time out at once, and is retried like any other.
@@ -92,6 +94,17 @@ func (p *tickScheduler) appendStatuses(to []pb.Message, now time.Duration) []pb.
 		return s.due <= now
 	})
 	return to
+}
+
+// dropDelayedStatuses removes Dragonboat's own copies of the snapshot results among the messages. Such a copy would slow down each
+// of its replica's steps for ten days, and could then end the wait for an unrelated snapshot. It cannot be removed in snapshotSent,
+// because Dragonboat queues it only after it has reported the result.
+func (p *tickScheduler) dropDelayedStatuses(due []pb.Message) {
+	for i := range due {
+		if due[i].Type == pb.SnapshotStatus {
+			raftpeek.DropDelayed(p.h.nh, due[i].ShardID)
+		}
+	}
 }
 
 // systemListener receives Dragonboat's system events.

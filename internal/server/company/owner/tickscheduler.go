@@ -163,6 +163,7 @@ func (p *tickScheduler) step() time.Duration {
 	allIdle := p.allIdle
 	p.mu.Unlock()
 
+	p.dropDelayedStatuses(ticks)
 	p.deliverLocal(ticks)
 	for to, all := range idleBeats {
 		p.send(to, all)

@@ -119,7 +119,7 @@ var Help = map[string]string{
 	"dmalloc_replicas_resting":           "Replicas on this node whose companies are quiescent: idle and not exchanging heartbeats.",
 
 	// Raft messages.
-	"dmalloc_raft_batches_refused_total":     "Batches of Raft messages rejected because a queue was full.",
+	"dmalloc_raft_batches_refused_total":     "Batches of Raft messages and snapshot chunks that were dropped as malformed or misdirected.",
 	"dmalloc_raft_log_again_bytes_out_total": "Bytes of log entries retransmitted to other replicas.",
 	"dmalloc_raft_log_bytes_out_total":       "Bytes of log entries sent to other replicas.",
 	"dmalloc_raft_other_bytes_out_total":     "Bytes of other Raft messages sent, such as heartbeats and votes.",

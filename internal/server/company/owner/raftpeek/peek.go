@@ -104,6 +104,22 @@ func Membership(nh *dragonboat.NodeHost, shard uint64) *dragonboat.Membership {
 	}
 }
 
+// DropDelayed discards the messages that a shard's replica has put off for some of Dragonboat's own ticks, and returns their number.
+// Dragonboat delays only SnapshotStatus.
+func DropDelayed(nh *dragonboat.NodeHost, shard uint64) int {
+	node, ok := nodeOf(nh, shard)
+	if !ok {
+		return 0
+	}
+	messages := node.FieldByName("mq").Elem()
+	defer lock(messages.FieldByName("mu"))()
+
+	delayed := reflect.ValueOf(address(messages.FieldByName("delayed"))).Elem()
+	n := delayed.Len()
+	delayed.SetZero()
+	return n
+}
+
 // hasInput reports whether messages or proposals are queued. Raft takes them while it holds raftMu, as the caller does.
 func hasInput(node reflect.Value) bool {
 	messages := node.FieldByName("mq").Elem()
