@@ -261,7 +261,7 @@ func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 		if old != nil {
 			sameAddress := old.Address == p.Address
 			moved = !known || (!sameAddress && !old.seed)
-			if sameAddress && old.seed {
+			if sameAddress && old.seed && !p.seed { // p is the seed itself if SetDirectory had no address for the node
 				l.dialers[classMessage].noteDirect()
 			}
 		}
