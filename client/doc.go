@@ -254,6 +254,7 @@
 //
 //	heap.go, dial.go             Heap and its Config; Conn and its connections
 //	directory.go, latency.go     the cached directory; the estimates from which timeouts are derived
+//	detour.go                    further connections, on which lock renewals pass large messages on a slow link
 //	call.go                      a message to one particular node, instead of a company's leader
 //	memory.go                    reads, writes and atomic operations
 //	allocations*.go              the list of allocations; the last known rows of an unavailable company

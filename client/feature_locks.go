@@ -12,6 +12,8 @@ func (h *Heap) bindLocks(from *Heap) {
 	c := locks.Config{Store: &h.keys, Watches: h.watches, Uptime: h.cfg.Uptime}
 	if from != nil {
 		c.From = &from.LockClient
+	} else {
+		c.Detour = h.detourStore
 	}
 	h.LockClient = locks.New(c)
 }

@@ -22,6 +22,7 @@ const (
 type seeker struct {
 	options Options
 	heap    *Heap
+	detour  detour // connects with the same options
 
 	ctx     context.Context // ends with the Conn
 	cancel  context.CancelFunc
@@ -93,4 +94,5 @@ func (s *seeker) close() {
 	s.cancel()
 	s.mu.Unlock()
 	s.task.Wait()
+	s.detour.close()
 }

@@ -408,10 +408,16 @@ type movedError struct{ to message.CompanyID }
 
 func (e movedError) Error() string { return "the document has moved to company " + e.to.String() }
 
+// readContext returns the context for one read. Its timeout counts from the last progress, because a large document would otherwise
+// be requested again and again over a slow link, and never arrive.
+func (p *poller) readContext() (context.Context, context.CancelFunc) {
+	return wait.WithIdleTimeout(p.ctx, readTimeout+rpc.Slack(p.feed.store))
+}
+
 // readOne reads one document, and returns its state and the log index at which it was read.
 func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error) {
 	st := p.feed.store
-	ctx, cancel := rpc.WithTimeout(p.ctx, p.feed.store, readTimeout)
+	ctx, cancel := p.readContext()
 	defer cancel()
 	m := message.New(message.GET)
 	m.Data = []byte(c.Key)
@@ -470,7 +476,7 @@ func (p *poller) readBatch(
 
 // refresh asks which keys no longer have the versions in items. The reply includes up to size bytes of their values.
 func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message, rows []message.RefreshRow, err error) {
-	ctx, cancel := rpc.WithTimeout(p.ctx, p.feed.store, readTimeout)
+	ctx, cancel := p.readContext()
 	defer cancel()
 	m := message.New(message.REFRESH)
 	m.Size = size

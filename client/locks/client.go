@@ -30,6 +30,8 @@ type Config struct {
 	Watches *keywatch.Hub
 	Uptime  func() time.Duration // nil means the machine's
 	From    *LockClient          // of the Heap that this one is derived from, or nil
+	// Detour returns a store with connections of its own while requests to Store wait for a slow link, and otherwise nil. It may be nil.
+	Detour func() *kv.Store
 }
 
 // New returns the LockClient of a Heap.
@@ -39,6 +41,7 @@ func New(c Config) LockClient {
 	}
 	s := &shared{
 		store:   c.Store,
+		detour:  c.Detour,
 		watches: c.Watches,
 		uptime:  c.Uptime,
 		queues:  map[string]*queue{},
@@ -52,6 +55,7 @@ func New(c Config) LockClient {
 // shared is the state that a client shares with the clients derived from it.
 type shared struct {
 	store   *kv.Store // without an idempotency key
+	detour  func() *kv.Store
 	watches *keywatch.Hub
 	uptime  boottime.Source // a clock that keeps running while the machine is suspended
 

@@ -39,7 +39,7 @@ var retryBackoff = backoff.Exponential{First: feed.MinBackoff, Max: feed.PollWai
 func (w *Watch) start(t fanout.Task) {
 	w.tasks.Go(func() {
 		for pause := retryBackoff.First; ; pause = retryBackoff.Next(pause) {
-			ctx, cancel := context.WithTimeout(w.ctx, requestTimeout)
+			ctx, cancel := wait.WithIdleTimeout(w.ctx, requestTimeout) // a page may have to cross a slow link
 			err := w.run(ctx, &t)
 			cancel()
 			if isFatal(err) {

@@ -1,0 +1,60 @@
+package client
+
+import (
+	"slices"
+	"sync"
+
+	"dmalloc/client/internal/kv"
+	"dmalloc/message"
+)
+
+// detour is a second set of connections to the cluster, for the renewals of locks. A connection keeps its order, so on a slow link a
+// renewal could wait for a large request or reply until its lock has expired. A connection of its own gets a share of the link at once.
+//
+// A client that never meets a slow link never opens it.
+type detour struct {
+	mu     sync.Mutex // guards what follows
+	conn   *Conn      // nil until it is needed
+	closed bool
+}
+
+// detourStore returns the store that sends through the detour, or nil if no request of h has to wait for a slow link.
+func (h *Heap) detourStore() *kv.Store {
+	carrier, _ := h.cfg.Carrier.(*connCarrier)
+	if carrier == nil || carrier.seeker == nil { // Dial has not made this client
+		return nil
+	}
+	d := h.directory()
+	if !slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return carrier.Moving(n.ID) }) {
+		return nil
+	}
+
+	c := carrier.seeker.detour.open(d, carrier.home, carrier.seeker.options)
+	if c == nil {
+		return nil
+	}
+	c.setDirectory(d)
+	return &c.keys
+}
+
+// open returns the detour's client, or nil if there cannot be one. It sends nothing.
+func (t *detour) open(d *message.Directory, home message.NodeID, o Options) *Conn {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.conn == nil && !t.closed {
+		t.conn, _ = Connect(d, home, nil, nil, o) // without it, a renewal still has the ordinary connections
+	}
+	return t.conn
+}
+
+func (t *detour) close() {
+	t.mu.Lock()
+	c := t.conn
+	t.conn = nil
+	t.closed = true
+	t.mu.Unlock()
+
+	if c != nil {
+		_ = c.Close()
+	}
+}

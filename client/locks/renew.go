@@ -1,0 +1,45 @@
+package locks
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+)
+
+// detourCheck is how often a renewal that has no reply yet checks whether a slow link is the reason.
+const detourCheck = 100 * time.Millisecond
+
+// renewPromptly is RenewLock for a Handle. If the request waits behind large messages on a slow link, it sends a second one through
+// Config.Detour. It does no harm if both are applied.
+func (lc LockClient) renewPromptly(ctx context.Context, name string, token uint64, ttl time.Duration) error {
+	ctx, finish := context.WithCancel(ctx)
+	var second sync.WaitGroup
+	secondSucceeded := false
+	second.Go(func() {
+		detour, needed := lc.awaitDetour(ctx)
+		if needed && detour.RenewLock(ctx, name, token, ttl) == nil {
+			secondSucceeded = true
+			finish()
+		}
+	})
+
+	err := lc.RenewLock(ctx, name, token, ttl)
+	finish()
+	second.Wait()
+	if secondSucceeded {
+		return nil
+	}
+	return err
+}
+
+// awaitDetour returns a client that takes the detour, as soon as one is needed. It reports false if ctx ends first.
+func (lc LockClient) awaitDetour(ctx context.Context) (_ LockClient, needed bool) {
+	for lc.shared.detour != nil && wait.Sleep(ctx, detourCheck) {
+		if store := lc.shared.detour(); store != nil {
+			return LockClient{store, lc.shared}, true
+		}
+	}
+	return LockClient{}, false
+}
