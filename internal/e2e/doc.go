@@ -22,6 +22,7 @@
 //	program_*, shared_memory*,    programs whose memory is in the cluster
 //	threads*, ranks, shm
 //	released*, rolling_upgrade    the data, clients and nodes of earlier releases
+//	scenarios_*                   one table of failures, for the Go, Python and JavaScript clients
 //	planted*                      deliberate bugs
 //
 // These files have the helpers to write a test with:
@@ -42,5 +43,6 @@
 //	released      a program that is built with the Go client of a release
 //	outside       a program that uses dmalloc from another module
 //	programs      C, C++, Python and shell programs that run on cluster memory
+//	scenarios     the Python and JavaScript programs of the failure scenarios
 //	standins      replacements for ssh, systemctl and other commands in docs/production.md
 package e2e

@@ -31,15 +31,20 @@ func (m machines) on(i int, args ...string) *exec.Cmd {
 	return exec.Command("ip", append([]string{"netns", "exec", m.name(i)}, args...)...)
 }
 
-// dial connects from a machine. A thread that has moved there ends with its goroutine.
+// dial connects from a machine.
 func (m machines) dial(i int) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return dialFrom(m.name(i))
+}
+
+// dialFrom connects from a named network namespace. A thread that has moved there ends with its goroutine.
+func dialFrom(namespace string) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (c net.Conn, err error) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
 			runtime.LockOSThread()
 			var f *os.File
-			if f, err = os.Open("/run/netns/" + m.name(i)); err != nil {
+			if f, err = os.Open("/run/netns/" + namespace); err != nil {
 				return
 			}
 			defer f.Close()

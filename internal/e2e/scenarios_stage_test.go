@@ -1,0 +1,319 @@
+//go:build long
+
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// The data on a stage.
+const (
+	newsTable    = "news" // has the key that the programs watch
+	newsKey      = "today"
+	newsDocument = "pages/news"
+	countsTable  = "counts" // has a counter under the name of each program
+	valuesTable  = "values" // has the last value that each program has written
+)
+
+// The ports of every node. A balancer has others, so that no client takes it for a node.
+const (
+	stageMessagePort = "7000"
+	stageHTTPPort    = "8000"
+)
+
+// stage is the cluster of one scenario, with a server for each node, and the programs that use it.
+type stage struct {
+	*site
+	scenario scenario
+	nodes    []*server
+	programs []program
+	observer *client.Conn // runs on the last node's server, so that the programs' link does not affect it
+
+	publicURL         string      // of the browser's balancer, if there is one
+	spreadConnections atomic.Bool // the balancers use all nodes in turn, and not only node 0
+}
+
+// addUplink puts a link between the test process and the site's bridge, which throttle can slow down in both directions.
+func (s *site) addUplink() {
+	s.sh(`ip link add uplink type veth peer name downlink
+		ip link set downlink master br0 up
+		ip address del 10.78.0.1/24 dev br0
+		ip address add 10.78.0.1/24 dev uplink
+		ip link set uplink up`)
+}
+
+// newStage starts a cluster, which lasts as long as t. A site can have several stages, one after the other.
+func newStage(t *testing.T, where *site, c scenario) *stage {
+	outer := where.t
+	where.t = t
+	t.Cleanup(func() { where.t = outer })
+
+	s := &stage{site: where, scenario: c}
+	var all []int
+	for i := range c.zones {
+		v := s.newServer(fmt.Sprint("node", i))
+		v.install("/usr/local/bin/dmalloc")
+		s.nodes = append(s.nodes, v)
+		all = append(all, i)
+	}
+	if c.balanced {
+		s.publicURL = "http://" + s.balancer(stageHTTPPort)
+	}
+	t.Cleanup(func() { s.kill(all...) })
+	s.boot(all...)
+
+	last := s.nodes[len(s.nodes)-1]
+	s.output(last.command("dmalloc", "status", "--connect", last.ip+":"+stageMessagePort, "--wait", "90s"))
+	s.shell("kv table news text text; kv table values text text; kv table counts text int; ns add pages")
+	s.shell("lead all 0")
+
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		return dialFrom(last.link)(ctx, "tcp", address)
+	}
+	var err error
+	s.observer, err = client.DialWith(t.Context(), last.ip+":"+stageMessagePort, client.Options{Dial: dial})
+	s.check(err)
+	t.Cleanup(func() { _ = s.observer.Close() })
+	return s
+}
+
+// addresses returns the addresses of all nodes at a port, in order.
+func (s *stage) addresses(port string) []string {
+	var all []string
+	for _, v := range s.nodes {
+		all = append(all, net.JoinHostPort(v.ip, port))
+	}
+	return all
+}
+
+// entrance returns the list of addresses with which a program connects. Each program gets a balancer of its own, so that the others
+// do not affect which node is next.
+func (s *stage) entrance(port string) string {
+	if s.scenario.balanced {
+		return s.balancer(port)
+	}
+	return strings.Join(s.addresses(port), ",")
+}
+
+// shell runs commands on the last node's server. All must succeed.
+func (s *stage) shell(commands string) {
+	s.t.Helper()
+	last := s.nodes[len(s.nodes)-1]
+	s.output(last.command("dmalloc", "shell", "--connect", last.ip+":"+stageMessagePort, "--timeout", "90s", "-y", "-e", "-c", commands))
+}
+
+// boot starts nodes, without waiting for them.
+func (s *stage) boot(nodes ...int) {
+	for _, i := range nodes {
+		v := s.nodes[i]
+		args := []string{
+			"dmalloc", "node", "--insecure", "--drills",
+			"--peers", strings.Join(s.addresses(stageMessagePort), ","),
+			"--listen", v.ip + ":" + stageMessagePort,
+			"--http", v.ip + ":" + stageHTTPPort,
+			"--zone", s.scenario.zones[i : i+1],
+			"--data", "/var/lib/dmalloc",
+		}
+		if s.publicURL != "" {
+			args = append(args, "--public-url", s.publicURL)
+		}
+		v.start(v.command(args...))
+	}
+}
+
+// kill kills those of the nodes that run. Their servers then refuse connections.
+func (s *stage) kill(nodes ...int) {
+	for _, i := range nodes {
+		if s.nodes[i].running() {
+			s.nodes[i].stop(syscall.SIGKILL)
+		}
+	}
+}
+
+// powerOff makes the servers of nodes silent: they neither refuse nor close a connection.
+func (s *stage) powerOff(nodes ...int) {
+	for _, i := range nodes {
+		// Without a permanent entry, the kernel would soon report the server as unreachable, which it cannot do behind a router.
+		v := s.nodes[i]
+		s.sh(`ip neighbour replace $1 dev uplink nud permanent lladdr "$(ip netns exec $2 cat /sys/class/net/eth0/address)"`, v.ip, v.link)
+	}
+	for _, i := range nodes {
+		s.nodes[i].connect(false)
+	}
+	s.kill(nodes...)
+}
+
+// cutOff separates nodes from all other nodes. The programs still reach both sides.
+func (s *stage) cutOff(nodes ...int) {
+	for _, i := range nodes {
+		for j, other := range s.nodes {
+			if !slices.Contains(nodes, j) {
+				v := s.nodes[i]
+				s.sh("ip -n $1 route add blackhole $4; ip -n $3 route add blackhole $2", v.link, v.ip, other.link, other.ip)
+			}
+		}
+	}
+}
+
+// throttle limits each direction of the link that the programs share, to a rate in the notation of tc.
+func (s *stage) throttle(rate string) {
+	s.sh(`for link in uplink downlink; do tc qdisc add dev $link root tbf rate $1 burst 4kb latency 200ms; done`, rate)
+	s.t.Cleanup(func() { s.sh(`for link in uplink downlink; do tc qdisc del dev $link root; done`) })
+}
+
+// balancer starts a TCP load balancer for a port of the nodes, and returns its address. It has no health checks: a node that is cut
+// off would pass them, and it takes them some time to notice one that is silent.
+func (s *stage) balancer(port string) string {
+	listener, err := net.Listen("tcp", "10.78.0.1:0")
+	s.check(err)
+	ctx := s.t.Context()
+	var tasks sync.WaitGroup
+	s.t.Cleanup(func() {
+		_ = listener.Close()
+		tasks.Wait()
+	})
+
+	nodes := s.addresses(port)
+	tasks.Go(func() {
+		for turn := 0; ; {
+			front, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			node := nodes[turn%len(nodes)]
+			if s.spreadConnections.Load() {
+				turn++
+			}
+			tasks.Go(func() { forwardConnection(ctx, front, node) })
+		}
+	})
+	return listener.Addr().String()
+}
+
+// forwardConnection joins a connection to a new one to an address, until either of them or ctx ends.
+func forwardConnection(ctx context.Context, front net.Conn, address string) {
+	defer front.Close()
+	back, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return
+	}
+
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	var directions sync.WaitGroup
+	for from, to := range map[net.Conn]net.Conn{front: back, back: front} {
+		directions.Go(func() {
+			_, _ = io.Copy(to, from) // the peers notice any failure
+			end()
+		})
+	}
+	<-ctx.Done()
+	_ = front.Close()
+	_ = back.Close()
+	directions.Wait()
+}
+
+// publish sets the key and the document that the programs watch to a text of this size.
+func (s *stage) publish(size int) {
+	text := strings.Repeat("n", size)
+	body := message.JSON(map[string]string{"text": text})
+	page := &client.Document{Entries: []client.DocumentEntry{{ID: newsKey, Body: body}}}
+	s.observe("the publication of news", func(ctx context.Context) error {
+		keyErr := client.TableOf[string, string](s.observer.Heap, newsTable).Put(ctx, newsKey, text)
+		_, pageErr := s.observer.PutDocument(ctx, newsDocument, page, client.AnyVersion)
+		return errors.Join(keyErr, pageErr)
+	})
+}
+
+// observe repeats a request of the observer until it succeeds.
+func (s *stage) observe(what string, request func(context.Context) error) {
+	s.t.Helper()
+	s.await(what, func() error {
+		ctx, cancel := context.WithTimeout(s.t.Context(), pagePatience)
+		defer cancel()
+		return request(ctx)
+	})
+}
+
+// applied returns how many changes of a program the cluster has applied.
+func (s *stage) applied(p program) (n int) {
+	s.observe("the changes of "+p.name(), func(ctx context.Context) (err error) {
+		n, err = p.applied(ctx, s.observer.Heap)
+		return err
+	})
+	return n
+}
+
+// report returns what a program knows, and ends the test if one of its calls has failed.
+func (s *stage) report(p program) programReport {
+	s.t.Helper()
+	r := p.report()
+	if r.Error != "" {
+		s.t.Fatalf("%s has failed: %s", p.name(), r.Error)
+	}
+	return r
+}
+
+func (s *stage) beginChanges(size int) {
+	for _, p := range s.programs {
+		p.beginChange(size)
+	}
+}
+
+// awaitAll waits until all programs meet a condition at once.
+func (s *stage) awaitAll(what string, condition func(*stage, program) error) {
+	s.t.Helper()
+	s.await(what, func() (unmet error) {
+		for _, p := range s.programs {
+			if err := condition(s, p); err != nil {
+				unmet = errors.Join(unmet, fmt.Errorf("%s: %w", p.name(), err))
+			}
+		}
+		return unmet
+	})
+}
+
+// awaitRenewals waits until each program that has a lock has renewed it twice. The first may have been under way already. It returns
+// errLockLost if a program loses its lock instead.
+func (s *stage) awaitRenewals() (lost error) {
+	s.t.Helper()
+	last := map[program]client.LockInfo{}
+	renewals := map[program]int{}
+	s.awaitAll("the renewal of the locks", func(s *stage, p program) error {
+		r := s.report(p)
+		if !r.HasLock || lost != nil {
+			return nil
+		}
+		if !r.Held {
+			lost = fmt.Errorf("%s: %w", p.name(), errLockLost)
+			return nil
+		}
+
+		lock, err := s.observer.GetLock(s.t.Context(), p.name())
+		if err != nil {
+			return err
+		}
+		if before, known := last[p]; known && lock.Left > before.Left {
+			renewals[p]++
+		}
+		last[p] = lock
+		if renewals[p] < 2 {
+			return fmt.Errorf("it has renewed its lock %d times, want 2", renewals[p])
+		}
+		return nil
+	})
+	return lost
+}
