@@ -12,6 +12,9 @@ import (
 // Each start of a node is recorded in the directory, with BOOT. Until the node has seen that record, it does not act for its
 // companies, because its copy of the directory may lack decisions from the time when it was down.
 
+// startAttemptTimeout limits one attempt of a starting node to reach a company's majority.
+const startAttemptTimeout = 5 * time.Second
+
 // announceStart records this start of the node in the directory, and retries until that succeeds. It fails the node if the
 // directory has seen more starts than the identity file counts, because the files are then an old copy (NODE1 in doc.go).
 func (n *Node) announceStart() {
@@ -22,8 +25,9 @@ func (n *Node) announceStart() {
 		return
 	}
 
+	waiting := n.beginWait("the directory to record this start")
 	for n.ctx.Err() == nil {
-		ctx, cancel := wait.Within(n.ctx, 5*time.Second)
+		ctx, cancel := wait.Within(n.ctx, startAttemptTimeout)
 		err := n.heap.Change(ctx, message.BOOT, me)
 		cancel()
 		switch message.CodeOf(err) {
@@ -43,6 +47,7 @@ func (n *Node) announceStart() {
 		case message.NoSuchNode:
 			n.refreshDirectory() // it may show that this node has been removed
 		}
+		waiting.failed(err)
 		select {
 		case <-time.After(200 * time.Millisecond):
 		case <-n.ctx.Done():
@@ -53,13 +58,15 @@ func (n *Node) announceStart() {
 // checkRecord passes the last start of this node that the directory has recorded to Config.CheckLastStart, if that is set. It
 // retries until a linearizable read of the directory succeeds. A node that the directory does not list gets an empty entry.
 func (n *Node) checkRecord() error {
+	waiting := n.beginWait("a read of the directory")
 	for n.cfg.CheckLastStart != nil && n.ctx.Err() == nil {
-		ctx, cancel := wait.Within(n.ctx, 5*time.Second)
+		ctx, cancel := wait.Within(n.ctx, startAttemptTimeout)
 		d, err := n.heap.Decided(ctx) // the linearizable read
 		cancel()
 		if err == nil {
 			return n.cfg.CheckLastStart(*cmp.Or(d.Node(n.cfg.ID), &message.Node{ID: n.cfg.ID}))
 		}
+		waiting.failed(err)
 		wait.Sleep(n.ctx, 20*time.Millisecond)
 	}
 	return nil
@@ -68,7 +75,9 @@ func (n *Node) checkRecord() error {
 // refreshUntilStartRecorded fetches the directory until it records this start. Until then, the node does not act for its
 // companies.
 func (n *Node) refreshUntilStartRecorded() {
+	waiting := n.beginWait("a copy of the directory that records this start")
 	for !n.startRecorded() && n.ctx.Err() == nil {
+		waiting.failed("the nodes that answer have older copies")
 		n.refreshDirectory()
 		ctx, cancel := context.WithTimeout(n.ctx, busyInterval) // a short pause before the next fetch
 		n.awaitStartRecorded(ctx)

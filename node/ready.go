@@ -90,10 +90,7 @@ func (n *Node) Rejoin(ctx context.Context) error {
 	}
 
 	for _, r := range n.owners.Replicas() {
-		// A replica that was replaced while the node was down never catches up, but is deleted.
-		for ctx.Err() == nil && n.owners.Replica(r.ID) == r && r.CatchUp(ctx) != nil {
-			wait.Sleep(ctx, busyInterval)
-		}
+		n.rejoinCompany(ctx, r)
 	}
 
 	if ctx.Err() != nil {
@@ -102,6 +99,27 @@ func (n *Node) Rejoin(ctx context.Context) error {
 	n.starting.Store(false) // from now on, only missing copies make unready say that the node is catching up
 	n.awaitCopies(ctx)
 	return ctx.Err()
+}
+
+// rejoinCompany waits until a replica has caught up, or until ctx is done.
+func (n *Node) rejoinCompany(ctx context.Context, r *owner.Replica) {
+	waiting := n.beginWait("company " + r.ID.String())
+	// A replica that was replaced while the node was down never catches up, but is deleted.
+	for ctx.Err() == nil && n.owners.Replica(r.ID) == r {
+		attempt, cancel := wait.Within(wait.WithAllowance(ctx, n.latency.Allowance), firstWaitReport)
+		err := r.CatchUp(attempt)
+		cancel()
+		if err == nil {
+			return
+		}
+
+		if leader, _, known := r.Leader(); known {
+			waiting.failed("this replica has not caught up with its leader, node " + leader.String())
+		} else {
+			waiting.failed("this replica knows no leader")
+		}
+		wait.Sleep(ctx, busyInterval)
+	}
 }
 
 // unready returns the reason why /readyz fails, or nil. It begins with the checks that need no answer from another node.
@@ -139,7 +157,9 @@ func (n *Node) stillCopying() string {
 
 // awaitCopies waits until the node has nothing left to fetch after its start, or until ctx is done.
 func (n *Node) awaitCopies(ctx context.Context) {
-	for n.stillCopying() != "" {
+	waiting := n.beginWait("its copies")
+	for item := n.stillCopying(); item != ""; item = n.stillCopying() {
+		waiting.failed("it is still copying " + item)
 		if !wait.Sleep(ctx, busyInterval) {
 			return
 		}
