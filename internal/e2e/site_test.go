@@ -125,6 +125,10 @@ func (s *site) resolve(name, ip string) {
 	s.check(err)
 	_, err = fmt.Fprintf(f, "%-4000s\n", strings.Join(lines, ""))
 	s.check(errors.Join(err, f.Close()))
+
+	// Go's resolver keeps its copy of the file for as long as the size and the modification time stay the same. A write sets that
+	// time before it copies the data, and only to the kernel's last tick, so a node could keep the old names forever.
+	s.check(os.Chtimes(f.Name(), time.Time{}, time.Now()))
 }
 
 // server is a host or a container. It has a host name, a network namespace, and a root directory that shares only this
