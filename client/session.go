@@ -31,6 +31,7 @@ type Session struct {
 	id          message.ClientID // the idempotency key of its commit
 	tx          *Tx
 	allocated   []message.Addr               // its allocations, which are freed unless it commits
+	allocatedIn []message.CompanyID          // the companies of their blocks
 	buffered    uint64                       // the bytes of its buffered reads and writes
 	sent        map[message.CompanyID]uint64 // a lower bound on the bytes that the commit sends to each company
 	inDoubt     bool                         // Commit was called, and its outcome is unknown
@@ -147,6 +148,9 @@ func (s *Session) Malloc(ctx context.Context, size uint64, o MallocOptions) (mes
 	x, err := s.h.MallocWith(scope.Without(ctx), size, o)
 	if err == nil {
 		s.allocated = append(s.allocated, x.Address)
+		for _, b := range x.Blocks {
+			s.allocatedIn = append(s.allocatedIn, b.Company)
+		}
 	}
 	return x, err
 }
@@ -265,7 +269,9 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	// The transaction has committed, or was refused for good.
 	s.ended = true
 	if err == nil {
-		return Committed{Changes: changes + len(s.allocated), Companies: tx.changedCompanies()}, nil
+		companies := append(tx.changedCompanies(), s.allocatedIn...)
+		slices.Sort(companies)
+		return Committed{Changes: changes + len(s.allocated), Companies: slices.Compact(companies)}, nil
 	}
 	s.freeAllocated(ctx)
 	if i := tx.failedCheckIndex(); i >= 0 {
