@@ -28,8 +28,8 @@ type callResult struct {
 func (h *Heap) refuseOversized(m *message.Message) *message.Message {
 	limit := message.MaxData
 	// Newer data formats allow more data in the messages of a transaction, but never in those to the directory.
-	if len(m.Data) > limit && m.Company != directoryCompany && h.directory().Format() >= message.LargeTransactionsFormat {
-		limit = m.Op.DataLimit()
+	if len(m.Data) > limit && m.Company != directoryCompany {
+		limit = min(m.Op.DataLimit(), message.PartBytes(h.directory().Format()))
 	}
 	if len(m.Data) <= limit {
 		return nil

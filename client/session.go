@@ -192,7 +192,7 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 	}
 
 	c := x.Blocks[0].Company
-	if err := s.h.keys.CheckTxSize(tx.ctx, 0, s.sent[c]+n); err != nil { // 0 items: only the bytes are checked here
+	if err := s.h.keys.CheckTxSize(tx.ctx, c, 0, s.sent[c]+n); err != nil { // 0 items: only the bytes are checked here
 		return err
 	}
 	s.sent[c] += n

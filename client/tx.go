@@ -281,7 +281,7 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 	}
 
 	for c, b := range all {
-		if err := tx.h.keys.CheckTxSize(tx.ctx, items[c], uint64(len(b))); err != nil {
+		if err := tx.h.keys.CheckTxSize(tx.ctx, c, items[c], uint64(len(b))); err != nil {
 			return nil, err
 		}
 	}

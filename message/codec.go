@@ -16,13 +16,13 @@ const headerSize = 6
 
 // MaxMessage is an upper bound on the encoded size of a message, with every field at its largest. A block has four varints, and
 // the final 512 bytes cover the header and all other fields.
-const MaxMessage = MaxTxBytes + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPath*binary.MaxVarintLen32 +
+const MaxMessage = MaxPartBytes + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPath*binary.MaxVarintLen32 +
 	MaxNameChecks*NameCheckSize + 512
 
 // DataLimit returns the maximum length of the Data of a message with this operation, in the newest format.
 func (o Op) DataLimit() int {
 	if o == CHANGE || o == PREPARE || o == LOOK {
-		return MaxTxBytes
+		return MaxPartBytes
 	}
 	return MaxData
 }

@@ -62,7 +62,7 @@
 //	7    address   varint   heap address
 //	8    size      varint   bytes, or as the op defines
 //	9    value     varint   the operand or result of ADD and CAS, or as the op defines
-//	10   data      string   up to 1 MiB (MaxData); from format 8 on, 4 MiB (MaxTxBytes) in CHANGE, PREPARE and LOOK
+//	10   data      string   up to 1 MiB (MaxData); in CHANGE, PREPARE and LOOK, 4 MiB in format 8, then 32 MiB (MaxPartBytes)
 //	11   company   varint   the company to which the sender believes the address belongs, up to 64 (MaxCompany)
 //	12   epoch     varint   the epoch of the sender's directory: in DIRECTORY, FREE and replies
 //	13   term      varint   the sender's Raft term, in TERM and in replies; or as the op defines
@@ -78,7 +78,7 @@
 //	23   attempt   varint   from format 7 on: identifies one attempt under that key, up to 32 bits
 //	24   age       varint   from format 7 on: milliseconds since the request was first sent, up to 32 bits
 //	25   caller    varint   from format 9 on: for whom a node sends or logs the request; section 21
-//	26   checks    from format 9 on: a varint count, up to 16384 (MaxNameChecks); then address, tag and seen of each name
+//	26   checks    from format 9 on: a varint count, up to 131072 (MaxNameChecks); then address, tag and seen of each name
 //	               check as varints, and its name as a byte string: section 23
 //
 //	flag  name          meaning
@@ -352,7 +352,8 @@
 //	         reply's value is the number of bytes written back
 //
 //	from the holder to the leader
-//	LEASE    as above, with final, value and, if writes may be buffered, the flag WriteBack
+//	LEASE    as above, with final, value and, if writes may be buffered, the flag WriteBack. From format 9 on,
+//	         index multiplies the company's limit on leases, if the company takes the data of several
 //	RELEASE  ends the lease with token or, without a token, all leases of node final in its sessions up to value
 //
 //	from the leader
@@ -543,6 +544,7 @@
 //	                                               remove the name, if it has that address or the address is 0
 //	104 TABLEADD, 105 TABLEDROP  data              to company 0. Data: the table (Table, JSON); a drop needs only name and id.
 //	                                               From format 7 on, "companies": 1 asks for a packed table (PackTable).
+//	                                               From format 9 on, -1 asks for one that is packed by hosts (PackTableByHosts).
 //	                                               From format 8 on, the node sets the length of a drop to its version floor
 //	128 TABLEMOVE        data, value               to company 0. Data: a move of slots (TableMove, JSON); value 0 begins it,
 //	                                               1 ends it, 2 cancels it. A move with "after" begins only if no other

@@ -71,13 +71,24 @@ func TimeLeft(deadline, now uint64) time.Duration {
 	return time.Duration(max(deadline, now+1)-now) * time.Millisecond
 }
 
+// PartBytes returns the maximum length of the encoded items that a transaction has in one company, in a data format.
+func PartBytes(format int) int {
+	switch {
+	case format >= HostPackingFormat:
+		return MaxPartBytes
+	case format >= LargeTransactionsFormat:
+		return MaxTxBytes
+	}
+	return MaxData
+}
+
 // NeedsFormat6 reports whether a CHANGE or PREPARE has items that clusters with a format before 6 cannot apply.
 func (m *Message) NeedsFormat6() bool { return m.ItemsFormat() >= ExpiryFormat }
 
 // ItemsFormat returns the oldest cluster format that supports all items of a CHANGE or PREPARE: ExpiryFormat, SlotMovesFormat,
-// UpdateFormat, DropKeysFormat, LargeTransactionsFormat, or 0 if they need none of these. Its result for malformed items is
-// unspecified. Leaders call it for every change, so it skims the encoding of AppendItem instead of calling ParseItems, which
-// allocates.
+// UpdateFormat, DropKeysFormat, LargeTransactionsFormat, HostPackingFormat, or 0 if they need none of these. Its result for
+// malformed items is unspecified. Leaders call it for every change, so it skims the encoding of AppendItem instead of calling
+// ParseItems, which allocates.
 func (m *Message) ItemsFormat() (format int) {
 	if m.Op != CHANGE && m.Op != PREPARE {
 		return 0
@@ -91,11 +102,8 @@ func (m *Message) ItemsFormat() (format int) {
 	//	byte strings                    those of kind.fields
 
 	r := varintReader{rest: m.Data}
-	for n := 1; len(r.rest) > 0; n++ {
-		if n > MaxItems || len(m.Data) > MaxData { // the limits of the older formats
-			return LargeTransactionsFormat
-		}
-
+	n := 0
+	for ; len(r.rest) > 0 && n <= MaxTxItems; n++ {
 		// The first bytes of an item decide which format it needs. UpdateFormat and DropKeysFormat are both 7, and ExpiryFormat
 		// and SlotMovesFormat are both 6, so no assignment here lowers the result.
 		if len(r.rest) > 2 && r.rest[0] == itemUpdate { // the two-byte prefix of an increment or of KeepDeadline
@@ -137,6 +145,13 @@ func (m *Message) ItemsFormat() (format int) {
 		for range byteStrings {
 			r.bytes()
 		}
+	}
+
+	switch { // the limits of the older formats
+	case n > MaxTxItems || len(m.Data) > MaxTxBytes:
+		return HostPackingFormat
+	case n > MaxItems || len(m.Data) > MaxData:
+		return LargeTransactionsFormat
 	}
 	return format
 }

@@ -75,5 +75,5 @@ const (
 	AccessByNameFormat = 9 // a request may have NameChecks
 	BasisFormat        = 9 // a keyed request can carry its lookups, which a node of an older release would ignore
 	CallerFormat       = 9 // requests carry their Caller, and a company checks the access to protected memory when it applies them
-	HostPackingFormat  = 9 // a packed table starts in one of the companies that share their hosts, even if their owners differ
+	HostPackingFormat  = 9 // companies that only share their hosts are packed too, and have higher limits on transactions and leases
 )

@@ -34,6 +34,12 @@ const (
 	// total is within them therefore fits wherever its data is stored.
 	MaxTxItems = 16384
 	MaxTxBytes = 4 << 20
+	// MaxTxWeight is the largest factor by which a client multiplies those two limits, from HostPackingFormat on, for a company
+	// that takes the data of several. A part of a transaction is one Raft entry, which must fit in a replica's queues.
+	MaxTxWeight = 8
+	// MaxPartItems and MaxPartBytes are therefore the most that a message can have.
+	MaxPartItems = MaxTxWeight * MaxTxItems
+	MaxPartBytes = MaxTxWeight * MaxTxBytes
 	// MaxItems is the number of items that one request may have in every format. Before LargeTransactionsFormat, it and MaxData
 	// take the place of MaxTxItems and MaxTxBytes.
 	MaxItems = 4096
@@ -253,8 +259,8 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 	}
 
 	for len(b) > 0 {
-		if len(all) == MaxTxItems {
-			return nil, Errorf(InvalidArgument, "the transaction has more than %d items in one company; make several of it", MaxTxItems)
+		if len(all) == MaxPartItems {
+			return nil, Errorf(InvalidArgument, "the transaction has more than %d items in one company; make several of it", MaxPartItems)
 		}
 
 		// The kind byte, which itemUpdate may precede.
@@ -334,7 +340,7 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 		if len(all) == cap(all) {
 			// The slice is full. To grow it only once, estimate the number of remaining items from the average length so far.
 			parsedBytes := length - len(b)
-			more := min(len(b)*(len(all)+1)/parsedBytes, MaxTxItems-len(all))
+			more := min(len(b)*(len(all)+1)/parsedBytes, MaxPartItems-len(all))
 			capacity := len(all) + max(more, len(all)/4) + 1
 			all = append(make([]Item, 0, capacity), all...)
 		}

@@ -73,7 +73,7 @@ func TestItems(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if _, err := ParseItems(bytes.Repeat(AppendItem(nil, &someItems[7]), MaxTxItems+1)); CodeOf(err) != InvalidArgument {
+	if _, err := ParseItems(bytes.Repeat(AppendItem(nil, &someItems[7]), MaxPartItems+1)); CodeOf(err) != InvalidArgument {
 		t.Error("too many items are taken")
 	}
 }

@@ -25,7 +25,7 @@ type Reference struct {
 }
 
 // MaxNameChecks is the most checks that one message can have. Each item of a transaction may use another name.
-const MaxNameChecks = MaxTxItems
+const MaxNameChecks = MaxPartItems
 
 // NameCheckSize is an upper bound on the encoded size of a NameCheck.
 const NameCheckSize = 3*binary.MaxVarintLen64 + 1 + MaxNameLen

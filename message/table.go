@@ -21,6 +21,10 @@ const (
 // them cannot follow the moves that such a table needs when it grows.
 const PackTable = 1
 
+// PackTableByHosts is like PackTable, but also packs the companies whose owners only share their hosts. Clients before
+// HostPackingFormat do not ask for that, because they would refuse the larger transactions that such a company accepts.
+const PackTableByHosts = -1
+
 // Table is the directory's definition of a key-value table. Package tables defines the meaning of Key and Types.
 type Table struct {
 	Name string `json:"name"`

@@ -74,6 +74,9 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	// is connected that is too old to follow them. The table could then not grow, so do not pack it.
 	if pack && directory.CanPack(st.Directory()) && !st.ServesOldClient(ctx) {
 		req.Companies = message.PackTable
+		if st.Directory().Format() >= message.HostPackingFormat {
+			req.Companies = message.PackTableByHosts
+		}
 	}
 	if err := rpc.Change(ctx, st, message.TABLEADD, req); err != nil {
 		return t, err

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
@@ -47,17 +48,25 @@ func (st *Store) Tx(ctx context.Context) *Tx {
 // InTx reports whether ctx carries a transaction.
 func (st *Store) InTx(ctx context.Context) bool { return st.TxLog(ctx) != nil }
 
-// CheckTxSize refuses a transaction whose part in one company has too many items or bytes. The total is not limited, because
+// CheckTxSize refuses a transaction whose part in company c has too many items or bytes. The total is not limited, because
 // existing programs may rely on that. The error states the size that fits however the keys are placed.
-func (st *Store) CheckTxSize(ctx context.Context, items int, size uint64) error {
+func (st *Store) CheckTxSize(ctx context.Context, c message.CompanyID, items int, size uint64) error {
+	exceeds := func(weight int) bool {
+		return items > weight*message.MaxTxItems || size > uint64(weight)*message.MaxTxBytes
+	}
 	switch {
-	case items > message.MaxTxItems || size > message.MaxTxBytes:
+	case exceeds(1) && exceeds(st.txWeight(c)):
 		return message.Errorf(message.InvalidArgument, "the transaction is too large: the guaranteed size is %d checks and changes "+
 			"(including one for each table) and %s; nothing was changed; split it into smaller transactions", message.MaxTxItems, message.SizeText(message.MaxTxBytes))
 	case items > message.MaxItems || size > message.MaxData: // more than fits into one message, which needs a newer format
 		return rpc.Supports(ctx, st, directory.CanCommitLarge)
 	}
 	return nil
+}
+
+// txWeight returns the factor by which a transaction's part in company c may exceed the guaranteed size (PACKING4).
+func (st *Store) txWeight(c message.CompanyID) int {
+	return min(packing.Weight(st.Directory(), c), message.MaxTxWeight)
 }
 
 // get reads a key, and makes the commit check both the key and the table's marker.

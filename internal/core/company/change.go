@@ -657,7 +657,7 @@ func (c *Company) loadPrepared(r *reader) {
 		txn:  r.txn(),
 		home: message.CompanyID(r.num(message.MaxCompany, "home company of a prepared transaction")),
 	}
-	p.data = make([]byte, r.num(message.MaxTxBytes, "length of a prepared transaction"))
+	p.data = make([]byte, r.num(message.MaxPartBytes, "length of a prepared transaction"))
 	r.bytes(p.data)
 
 	items, err := message.ParseItems(p.data)

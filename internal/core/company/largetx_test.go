@@ -15,24 +15,29 @@ import (
 // The largest transaction passes through a log entry, and through a snapshot while it is prepared.
 func TestLargestTransaction(t *testing.T) {
 	slow.Skip(t)
-	d := &driver{Company: New(Config{ID: 1, Capacity: 16 << 20})}
+	testLargestTransaction(t, message.LargeTransactionsFormat, 1)
+	testLargestTransaction(t, message.HostPackingFormat, message.MaxTxWeight)
+}
+
+func testLargestTransaction(t *testing.T, format, weight int) {
+	d := &driver{Company: New(Config{ID: 1, Capacity: uint64(weight) * 16 << 20})}
 	all := []message.Item{keyupdate.Increment([]byte("n"), 1, message.CounterBytes, 7)}
-	for len(all) < message.MaxTxItems {
-		all = append(all, setValue(fmt.Sprintf("%05d", len(all)), message.MaxTxBytes/message.MaxTxItems-10))
+	for len(all) < weight*message.MaxTxItems {
+		all = append(all, setValue(fmt.Sprintf("%05x", len(all)), message.MaxTxBytes/message.MaxTxItems-10))
 	}
 	m := prepareOf(1, all...)
 	entry, err := (&message.Batch{Messages: []*message.Message{m}}).Append(nil)
 	if err == nil {
 		_, err = message.DecodeBatch(entry)
 	}
-	if r := d.doIn(message.LargeTransactionsFormat, m); err != nil || r.Code != message.Done {
+	if r := d.doIn(format, m); err != nil || r.Code != message.Done {
 		t.Fatal(err, r.Text)
 	}
 	d.reload(t)
-	if r := d.doIn(message.LargeTransactionsFormat, txnOp(message.COMMITPREPARED, m.Txn)); r.Code != message.Done || d.tables.keys.Len() != len(all) {
+	if r := d.doIn(format, txnOp(message.COMMITPREPARED, m.Txn)); r.Code != message.Done || d.tables.keys.Len() != len(all) {
 		t.Fatalf("%d keys: %s", d.tables.keys.Len(), r.Text)
 	}
-	if r := d.doIn(message.LargeTransactionsFormat, changeOf(setValue("k", message.MaxData+1))); r.Code != message.InvalidArgument {
+	if r := d.doIn(format, changeOf(setValue("k", message.MaxData+1))); r.Code != message.InvalidArgument {
 		t.Errorf("a value that no snapshot could load: %s", r.Code)
 	}
 }

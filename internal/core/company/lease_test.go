@@ -5,6 +5,8 @@ import (
 	"os"
 	"testing"
 
+	"dmalloc/internal/core/leases"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -49,4 +51,37 @@ func TestChecksumCoversLeases(t *testing.T) {
 	if len(sums) != 3 {
 		t.Errorf("3 states have %d checksums", len(sums))
 	}
+}
+
+// A company that takes the data of two has the leases of two (PACKING4), also after a Raft snapshot, but only in a new format.
+func TestWeightRaisesTheLimitOnLeases(t *testing.T) {
+	slow.Skip(t)
+	const holders = 512
+	d := &driver{Company: New(Config{ID: 1, Capacity: 16 << 20})}
+	var a message.Addr
+	for range leases.MaxLeases / holders {
+		a = d.do(malloc(message.PageSize)).Address
+		for node := range message.NodeID(holders) {
+			if r := d.do(leaseOf(node, a, 0)); r.Code != message.Done {
+				t.Fatalf("a lease within the limit was refused: %s", r.Text)
+			}
+		}
+	}
+
+	for _, x := range []struct {
+		format int
+		weight uint64
+		want   message.Code
+	}{
+		{message.HostPackingFormat, 0, message.Busy},
+		{message.HostPackingFormat - 1, 2, message.Busy},
+		{message.HostPackingFormat, 2, message.Done},
+	} {
+		m := leaseOf(holders, a, 0)
+		m.Index = x.weight
+		if r := d.doIn(x.format, m); r.Code != x.want {
+			t.Errorf("one more lease in format %d with weight %d: %s, want %s", x.format, x.weight, r.Code, x.want)
+		}
+	}
+	d.reload(t)
 }

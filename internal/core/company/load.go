@@ -324,7 +324,7 @@ func loadReply(r *reader, version uint64) (seq uint64, a Result) {
 
 func (c *Company) loadLeases(r *reader) {
 	last := r.num(math.MaxUint64, "last token")
-	n := r.num(leases.MaxLeases, "number of leases")
+	n := r.num(leases.MaxWeighted, "number of leases")
 	var all []leases.Lease
 	for ; n > 0 && r.err == nil; n-- {
 		l := leases.Lease{

@@ -42,8 +42,7 @@ func (c *Company) admitPrepared(e *entry, m *message.Message, items []message.It
 
 	// Resolving an update can lengthen its item, so the size is checked again.
 	data = keyupdate.Encode(items)
-	overOldLimit := len(data) > message.MaxData && e.format < message.LargeTransactionsFormat
-	if len(data) > message.MaxTxBytes || overOldLimit {
+	if len(data) > message.PartBytes(e.format) {
 		return nil, wrong("the transaction is too large for company %s once its increments and deadlines are filled in; nothing was changed; split it",
 			c.cfg.ID)
 	}

@@ -8,8 +8,8 @@ func internalError(format string, args ...any) error {
 
 // Check verifies the invariants in the package comment, and that the table's indexes agree.
 func (t *Table) Check() (err error) {
-	if t.byToken.Len() > MaxLeases {
-		return internalError("LEASE23: %d leases exist, but the limit is %d", t.byToken.Len(), MaxLeases)
+	if t.byToken.Len() > MaxWeighted {
+		return internalError("LEASE23: %d leases exist, but the limit is %d", t.byToken.Len(), MaxWeighted)
 	}
 
 	// All yields the leases by first page, so a lease overlaps an earlier one exactly if it starts before that one's End.

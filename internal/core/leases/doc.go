@@ -20,7 +20,7 @@
 //	     new one.
 //	LEASE21  Tokens increase strictly, so each identifies one lease permanently.
 //	LEASE22  All leases of a node belong to one session. A request from a newer session ends the leases of older ones.
-//	LEASE23  A table holds at most MaxLeases leases. Beyond that, Grant returns Busy.
+//	LEASE23  A table holds at most MaxLeases leases, times the weight of its company (PACKING4). Beyond that, Grant returns Busy.
 //
 // Timers tracks expiry times for the leader. It times a lease from when this node applied the grant, which is after the holder
 // started its timer, and it waits longer than the holder does (LEASE13). A new leader times the leases that it found in a

@@ -61,7 +61,10 @@ type Outcome struct {
 const MaxConflicts = 256
 
 // Grant grants want and assigns its token, or reports why it cannot. index is the log index of the request.
-func (t *Table) Grant(index uint64, want Lease) Outcome {
+func (t *Table) Grant(index uint64, want Lease) Outcome { return t.GrantWeighted(index, want, 1) }
+
+// GrantWeighted is Grant for a company that takes the data of weight companies, and may have as many leases as they could.
+func (t *Table) GrantWeighted(index uint64, want Lease, weight uint64) Outcome {
 	if !want.valid() {
 		return Outcome{Code: message.InvalidArgument}
 	}
@@ -103,7 +106,8 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 	if out.Code != message.Done {
 		return out
 	}
-	if t.Len()-len(own) >= MaxLeases {
+	limit := MaxLeases * int(min(max(weight, 1), message.MaxCompany))
+	if t.Len()-len(own) >= limit {
 		out.Code = message.Busy
 		return out
 	}
@@ -185,7 +189,7 @@ func Restore(last uint64, leases []Lease) (*Table, error) {
 	t := New()
 	t.last = last
 	for _, l := range leases {
-		if !l.valid() || t.Len() >= MaxLeases {
+		if !l.valid() || t.Len() >= MaxWeighted {
 			return nil, internalError("lease %d is invalid, or there are too many leases", l.Token)
 		}
 		if _, ok := t.Get(l.Token); ok {

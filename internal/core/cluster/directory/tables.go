@@ -112,10 +112,10 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 	// for packing. In the stored table, it says that the keys start in the companies 1 to Companies-1. Normally those are all. A
 	// packed table starts only in those that are in use, and a re-created namespace gets its original ones (DIRECTORY16).
 	clearPlacement(&req) // a new table has not moved, whatever the request says
-	pack := req.Companies == message.PackTable && CanPack(d)
+	grouping, pack := PackingOf(d, req)
 	req.Companies = len(d.Companies)
 	if pack {
-		req.Companies = int(slices.Max(packing.InUse(d))) + 1 // the highest ID in use, plus one for company 0
+		req.Companies = int(slices.Max(grouping.InUse(d))) + 1 // the highest ID in use, plus one for company 0
 	}
 	sameName := func(x message.Former) bool { return x.Name == req.Name }      // d.Former lists the dropped namespaces
 	if i := slices.IndexFunc(d.Former, sameName); i >= 0 && req.Pager != nil { // only a namespace has a pager
@@ -123,6 +123,14 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 	}
 	d.Tables = slices.Insert(d.Tables, at, req)
 	return company.Result{}
+}
+
+// PackingOf reports whether the request for a new table asks for packing that the cluster supports, and by which grouping.
+func PackingOf(d *message.Directory, req message.Table) (_ packing.Grouping, pack bool) {
+	if req.Companies == message.PackTableByHosts && d.Format() >= message.HostPackingFormat {
+		return packing.ByHosts, CanPack(d)
+	}
+	return packing.ByOwners, req.Companies == message.PackTable && CanPack(d)
 }
 
 // alterTable gives the existing table x the newer value type t, or another pager.

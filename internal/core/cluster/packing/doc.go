@@ -11,6 +11,8 @@
 //	PACKING2  Packing is only a preference. A company that is not in use serves every request, and takes data that does not fit
 //	    elsewhere.
 //	PACKING3  Load puts no further company to use while the owners share processors that are all busy.
+//	PACKING4  A company that takes the data of companies with other owners has their limits too: on leases and, up to
+//	    message.MaxTxWeight companies, on the size of a transaction. See [Weight].
 //
 // [InUse] is the policy, [Estimates] applies it to one client's allocations, and [Load] decides when to use more companies.
 //

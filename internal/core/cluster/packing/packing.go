@@ -20,10 +20,13 @@ const (
 
 // InUse returns the companies that take new data while they have space, in ascending order: the first Widened+1 of each set. In a
 // cluster that is not packed, it returns all companies. It never includes the directory.
-func InUse(d *message.Directory) []message.CompanyID {
+func InUse(d *message.Directory) []message.CompanyID { return ByHosts.InUse(d) }
+
+// InUse is like the function InUse, for the sets of g.
+func (g Grouping) InUse(d *message.Directory) []message.CompanyID {
 	var ids []message.CompanyID
 	var taken [message.MaxCompany + 1]int // how many companies of each set have been seen so far
-	for id, set := range ByHosts.sets(d) {
+	for id, set := range g.sets(d) {
 		taken[set]++
 		inUse := !d.Settings.Packed || taken[set] <= d.Widened+1
 		if id > 0 && inUse {
@@ -47,6 +50,23 @@ func HasSpare(d *message.Directory, id message.CompanyID) bool {
 		}
 	}
 	return members > d.Widened+1
+}
+
+// Weight returns the number of companies whose data id takes: how many different sets of owners there are in its set. Each of
+// those would have a company in use if the nodes had hosts of their own. The limits of id are multiplied by it (PACKING4).
+func Weight(d *message.Directory, id message.CompanyID) int {
+	if !d.Settings.Packed || id == 0 || d.Company(id) == nil {
+		return 1
+	}
+
+	byHosts := ByHosts.sets(d)
+	weight := 0
+	for other, first := range ByOwners.sets(d) {
+		if message.CompanyID(other) == first && byHosts[other] == byHosts[id] {
+			weight++
+		}
+	}
+	return weight
 }
 
 // sets returns the set of each company, indexed by ID. A set is identified by its lowest ID. The directory is alone in set 0.

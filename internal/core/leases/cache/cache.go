@@ -16,7 +16,7 @@ import (
 // A method changes a page in the first view, and then calls reconcile, which brings the second view up to date.
 
 const (
-	// MaxLeases is the most leases that a node uses at once in one company. Granted rejects any more.
+	// MaxLeases is the most leases that a node uses at once in one company, times its weight. Granted rejects any more.
 	MaxLeases = 16384
 	// MaxWrites is the most writes in flight. Begin tells further ones to wait.
 	MaxWrites = 4096
@@ -49,6 +49,7 @@ type Cache struct {
 // company holds this node's leases in one company.
 type company struct {
 	leases []*heldLease // sorted by page; they do not overlap
+	weight int          // see SetWeight; 0 counts as 1
 
 	// These record the tokens that must not be used again (CACHE7). forbid adds to them, and forbidden consults both.
 	floors []floor // each applies to its own range of pages; sorted by token

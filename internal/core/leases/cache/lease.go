@@ -73,7 +73,7 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 		moved: map[uint64]bool{},
 	}
 	alreadyEnded := co.forbidden(first, last, l.Token) // for example, by a REVOKE that overtook this grant
-	withinLimit := len(co.leases)-len(old) < MaxLeases
+	withinLimit := len(co.leases)-len(old) < MaxLeases*max(co.weight, 1)
 	usable := now < h.until && !alreadyEnded && withinLimit
 
 	// Drop the older leases even if the new one is unusable, because the leader ended them when it granted the new one.
@@ -320,4 +320,12 @@ func (c *Cache) At(a message.Addr, now time.Duration) (message.Lease, bool) {
 	l := h.lease
 	l.LeftMS = uint64((h.until - now) / time.Millisecond)
 	return l, true
+}
+
+// SetWeight records that a company takes the data of weight companies, so that the node may use as many leases in it as it could
+// in those.
+func (c *Cache) SetWeight(company message.CompanyID, weight int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.companies[company].weight = weight
 }

@@ -21,6 +21,8 @@ func formatFor(m *message.Message) (format int, lacks string) {
 	switch {                 // the newest format first
 	case len(m.NameChecks) > 0:
 		return message.AccessByNameFormat, "checking a name with each request"
+	case format == message.HostPackingFormat:
+		return format, "transactions above the guaranteed size in one company"
 	case format == message.LargeTransactionsFormat:
 		return format, directory.LargeTransactions
 	case m.Attempt != (message.Attempt{}):

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/leases/cache"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/boottime"
@@ -287,6 +288,12 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	q.Value = h.session   // the holder's session
 	if h.cfg.WriteBack && q.Flags&message.Exclusive != 0 {
 		q.Flags |= message.WriteBack
+	}
+
+	weight := packing.Weight(h.host.Directory(), m.Company)
+	if weight > 1 {
+		q.Index = uint64(weight)
+		h.cache.SetWeight(m.Company, weight)
 	}
 
 	sent := h.cfg.Uptime.Exact() // the holder's timer starts before the first attempt (LEASE11)

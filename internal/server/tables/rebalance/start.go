@@ -22,8 +22,9 @@ func (s *Service) AddTable(m *message.Message, reply service.Reply) {
 	d := s.host.Directory()
 	r := s.host.Replica(1)
 	// The client asks for a packed table with a special value in place of the number of companies.
-	packed := json.Unmarshal(m.Data, &t) == nil && t.Companies == message.PackTable
-	if !packed || !directory.CanPack(d) || r == nil {
+	err := json.Unmarshal(m.Data, &t)
+	_, packed := directory.PackingOf(d, t)
+	if err != nil || !packed || r == nil {
 		s.host.Submit(m, reply)
 		return
 	}

@@ -1,0 +1,138 @@
+package integration_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/leases/cache"
+	"dmalloc/internal/testing/slow"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+// The tests in this file check PACKING4: what fitted into the five companies of one host fits into the one that takes their data.
+
+// onFiveLocalNodes runs a test on a cluster like that of `./run.sh 5`.
+func onFiveLocalNodes(t *testing.T, test func(*testing.T, *testcluster.Cluster, *client.Conn), options ...testcluster.Option) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, testcluster.Config{
+			Nodes:   5,
+			Options: append(options, testcluster.Packed, func(s *message.Settings) { s.Memory = 3 << 30 }),
+			Node:    func(cfg *node.Config) { cfg.Hosts = slices.Repeat([]string{"one"}, 5) },
+		})
+		test(t, c, c.Dial(0))
+	})
+}
+
+func TestPackedCompanyTakesTheBytesOfFiveTransactions(t *testing.T) {
+	slow.Skip(t)
+	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
+		ctx := t.Context()
+		data := bytes.Repeat([]byte("x"), 1_000_000)
+		var writes client.Transaction
+		for range 20 {
+			a := ok(h.Malloc(ctx, uint64(len(data))))(t).Address
+			writes.Do = append(writes.Do, client.TxChange{Address: a, Data: data})
+		}
+		_, _, err := h.Transact(ctx, writes)
+		check(t, err)
+
+		got := make([]byte, len(data))
+		check(t, h.ReadAt(ctx, got, writes.Do[19].Address))
+		if !bytes.Equal(got, data) {
+			t.Error("the last block does not have the bytes that the transaction wrote")
+		}
+
+		writes.Do = append(writes.Do, writes.Do[0])
+		if _, _, err := h.Transact(ctx, writes); message.CodeOf(err) != message.InvalidArgument {
+			t.Errorf("a transaction of 21 MB returned %v, want InvalidArgument", err)
+		}
+	})
+}
+
+func TestPackedCompanyTakesTheItemsOfFiveTransactions(t *testing.T) {
+	slow.Skip(t)
+	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
+		ctx := t.Context()
+		var adds client.Transaction
+		for range 5 {
+			a := ok(h.Malloc(ctx, 8))(t).Address
+			adds.Do = append(adds.Do, additions(a, message.MaxTxItems).Do...)
+		}
+		_, _, err := h.Transact(ctx, adds)
+		check(t, err)
+
+		ok(h.MakeTable(ctx, message.Table{Name: "t", Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}}))(t)
+		var puts client.Transaction
+		for i := range 2 * message.MaxTxItems {
+			puts.Do = append(puts.Do, client.TxChange{Kind: client.TxPut, Table: "t", Key: fmt.Sprint(i), Data: []byte("1")})
+		}
+		_, _, err = h.Transact(ctx, puts)
+		check(t, err)
+	})
+}
+
+// An older owner could not decode the entry.
+func TestLargerPartsNeedAnUpgrade(t *testing.T) {
+	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
+		a := ok(h.Malloc(t.Context(), 8))(t).Address
+		m := message.New(message.CHANGE)
+		m.Data = bytes.Repeat(message.AppendItem(nil, &message.Item{Kind: message.AddWord, Address: a, Value: 1}), message.MaxTxItems+1)
+		reply := ok(c.Heap().Forward(t.Context(), 1, m))(t)
+		if reply.Status != message.Unsupported || !strings.Contains(reply.Text, "upgrade") {
+			t.Errorf("the reply is %s %q, want Unsupported, with the advice to upgrade", reply.Status, reply.Text)
+		}
+	}, testcluster.Format(message.HostPackingFormat-1))
+}
+
+// A released client enforces the guaranteed size in each company by itself, so its tables must stay spread.
+func TestTableOfAReleasedClientIsNotPackedByHosts(t *testing.T) {
+	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
+		check(t, h.Change(t.Context(), message.TABLEADD, message.Table{
+			Name:      "t",
+			ID:        "0123456789abcdef",
+			Key:       "text",
+			Types:     []json.RawMessage{[]byte(`"int"`)},
+			Companies: message.PackTable,
+		}))
+		if got := ok(h.Decided(t.Context()))(t).Table("t").Placement().Companies; len(got) != 5 {
+			t.Errorf("the table is in %v, want it in all five companies", got)
+		}
+	})
+}
+
+// A node may use fewer leases in a company than the company can have. Package company tests that higher limit.
+func TestPackedCompanyTakesTheLeasesOfFive(t *testing.T) {
+	slow.Skip(t)
+	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
+		const workers = 128
+		var all sync.WaitGroup
+		for range workers {
+			all.Go(func() {
+				for range cache.MaxLeases/workers + 1 {
+					x, err := h.Malloc(t.Context(), message.PageSize)
+					if err == nil {
+						_, err = h.Lease(t.Context(), x.Address, "r", 30*time.Second)
+					}
+					if err != nil {
+						t.Errorf("want a block and a lease on it: %v", err)
+						return
+					}
+				}
+			})
+		}
+		all.Wait()
+
+		if held := len(ok(h.Leases(t.Context()))(t)); held <= cache.MaxLeases {
+			t.Errorf("%d leases exist, want more than %d", held, cache.MaxLeases)
+		}
+	})
+}
