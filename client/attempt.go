@@ -239,8 +239,8 @@ func (r *request) wanted(ctx context.Context) bool {
 	return stall.CallerWaiting(ctx)
 }
 
-// sendUnlessQueued is send, unless the last attempt at the node or its reply may still be queued. It then returns that attempt, which
-// a barrier now follows.
+// sendUnlessQueued is send, unless the last attempt at the node or its reply may still be queued. It then returns that attempt,
+// which a barrier now follows.
 func (r *request) sendUnlessQueued(to message.NodeID, askAlive bool) *attempt {
 	_, _, last := r.attempts.inFlightTo(to)
 	if last == nil {

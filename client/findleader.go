@@ -10,9 +10,9 @@ import (
 	"dmalloc/message"
 )
 
-// A request normally finds the leader by going to each owner in turn. A large one would then cross the link once for each owner that
-// it tries, and again in each round of an election. So unless a node is the cached leader, a short read goes to it first. A follower
-// redirects that read as it would the request.
+// A request normally finds the leader by going to each owner in turn. A large one would then cross the link once for each owner
+// that it tries, and again in each round of an election. So unless a node is the cached leader, a short read goes to it first. A
+// follower redirects that read as it would the request.
 
 // largeRequest is the length of data above which a request is sent only to a node that is known to lead.
 const largeRequest = 1 << 10
@@ -70,8 +70,8 @@ func (r *request) mustFindLeader(to message.NodeID) bool {
 	return len(r.route.candidates(r.h.directory())) > 1
 }
 
-// askWhoLeads asks a node whether it leads the company. The second result is that node if the request should go to it. Otherwise the
-// results are those of ask.
+// askWhoLeads asks a node whether it leads the company. The second result is that node if the request should go to it. Otherwise
+// the results are those of ask.
 func (r *request) askWhoLeads(ctx context.Context, to message.NodeID) (*message.Message, message.NodeID) {
 	if last := r.attempts.questions[to]; last != nil && !last.answered.Load() {
 		if time.Since(last.at) < maxRetransmitInterval { // a silent node must not delay every round

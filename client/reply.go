@@ -36,8 +36,8 @@ func (r *request) drainEvents(ctx context.Context) *message.Message {
 // handleEvent handles an event of the attempt t. It returns the final reply, if the event is one. Otherwise the second result
 // is the node that a redirect names, or NoNode.
 //
-// t is nil if the event's attempt was abandoned, or belonged to an earlier use of this request. Such an event is ignored, and so is
-// a barrier, which only wakes ask.
+// t is nil if the event's attempt was abandoned, or belonged to an earlier use of this request. Such an event is ignored, and so
+// is a barrier, which only wakes ask.
 func (r *request) handleEvent(ctx context.Context, t *attempt, event attemptEvent) (*message.Message, message.NodeID) {
 	if t == nil || event.barrier {
 		return nil, message.NoNode

@@ -44,9 +44,9 @@ import (
 // while a recent attempt to it is in flight (tooSoonToResend). The rounds go on until the context ends, or until isHopeless
 // or declinesHold.
 //
-// Two rules keep the client from flooding a slow link. An attempt is not sent to the same node again while it or its reply may still
-// be queued (transit.go). And a large request goes only to a node that is known to lead, so the others are first asked who does
-// (findleader.go).
+// Two rules keep the client from flooding a slow link. An attempt is not sent to the same node again while it or its reply may
+// still be queued (transit.go). And a large request goes only to a node that is known to lead, so the others are first asked who
+// does (findleader.go).
 //
 // Every attempt has the same sequence number, so the company applies at most one. Three kinds of retries are elsewhere. A request
 // that the user has confined to one node follows rpc.AskFixedNode, and a message about a node itself follows Heap.call. After a
@@ -167,7 +167,8 @@ type nodeWait struct {
 	firstHalf bool          // the timer runs for the first half of timeout
 }
 
-// beginWait starts to wait for the node of an attempt, which is new or may still be queued. It returns how long the timer should run.
+// beginWait starts to wait for the node of an attempt, which is new or may still be queued. It returns how long the timer should
+// run.
 func (r *request) beginWait(w *nodeWait, t *attempt) time.Duration {
 	w.attempt = t
 	w.since = t.at
@@ -198,8 +199,8 @@ func (r *request) afterBarrier(w *nodeWait) time.Duration {
 	return r.beginWait(w, r.send(last.to, last.copyAsksAlive))
 }
 
-// lastSignOfLife returns when the node of an attempt was last heard, for any request. While the attempt may be queued, the progress of
-// the link counts too, because a node that relays it is heard in place of its own.
+// lastSignOfLife returns when the node of an attempt was last heard, for any request. While the attempt may be queued, the
+// progress of the link counts too, because a node that relays it is heard in place of its own.
 func (r *request) lastSignOfLife(t *attempt) time.Time {
 	heard := r.h.cfg.Carrier.Heard(t.to)
 	if moved := t.transit.moved(); moved.After(heard) {
@@ -258,9 +259,9 @@ func (r *request) afterTimer(ctx context.Context, w *nodeWait) (_ time.Duration,
 	return 0, false
 }
 
-// renewTimeout keeps the caller's idle timeout, if it has one, from expiring while an attempt is on its way over a slow link. next is
-// the time until the request looks again. Only a few attempts may do that, or a request that is refused again and again would last
-// for as long as all its copies take.
+// renewTimeout keeps the caller's idle timeout, if it has one, from expiring while an attempt is on its way over a slow link.
+// next is the time until the request looks again. Only a few attempts may do that, or a request that is refused again and again
+// would last for as long as all its copies take.
 func (r *request) renewTimeout(ctx context.Context, t *attempt, next time.Duration) {
 	if !t.renews {
 		if r.attempts.slowAttempts == maxSlowAttempts {

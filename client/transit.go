@@ -7,12 +7,12 @@ import (
 	"dmalloc/message"
 )
 
-// transit tells whether a message that was sent, or its reply, may still be waiting in a queue between this client and the node. On a
-// slow link that can last for minutes, and a copy would only lengthen the queue.
+// transit tells whether a message that was sent, or its reply, may still be waiting in a queue between this client and the node.
+// On a slow link that can last for minutes, and a copy would only lengthen the queue.
 //
 // No timeout can decide this, and most of the queues are out of the client's sight: in kernels, routers and port forwards. So a
-// copy is preceded by a barrier, which is a probe on the same connection (transport.Barrier). The connection keeps its order, so once
-// the barrier has passed, the queues have been emptied of both. On a fast link, this delays the copy by one round trip.
+// copy is preceded by a barrier, which is a probe on the same connection (transport.Barrier). The connection keeps its order, so
+// once the barrier has passed, the queues have been emptied of both. On a fast link, this delays the copy by one round trip.
 //
 // The zero value is for a carrier other than a Conn's, such as that of a node. It never reports a queue.
 type transit struct {
@@ -39,7 +39,8 @@ func (h *Heap) beginTransit(to message.NodeID, id uint64, sentAt time.Time) tran
 	return transit{carrier: carrier, to: to, id: id, sentAt: sentAt}
 }
 
-// mayBeQueued reports whether a copy of the message must wait. If so, a barrier follows the message, and calls wake when it has passed.
+// mayBeQueued reports whether a copy of the message must wait. If so, a barrier follows the message, and calls wake when it has
+// passed.
 func (t *transit) mayBeQueued(wake func()) bool {
 	if t.carrier == nil || t.carrier.hasGivenUp(t.to, t.id) {
 		return false
@@ -67,8 +68,8 @@ func (t *transit) awaitsBarrier() bool {
 	return t.barrier != nil && !t.barrierPassed() && !t.carrier.hasGivenUp(t.to, t.id)
 }
 
-// justArrived is called when the barrier has passed. On a slow link, the first barrier may have waited right behind the message, so
-// that the node has had no time to reply. justArrived reports whether that is the case, and then discards the barrier.
+// justArrived is called when the barrier has passed. On a slow link, the first barrier may have waited right behind the message,
+// so that the node has had no time to reply. justArrived reports whether that is the case, and then discards the barrier.
 func (t *transit) justArrived() bool {
 	slow := t.carrier.Moved(t.to).After(t.sentAt)
 	if t.arrived || !slow {

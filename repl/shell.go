@@ -235,8 +235,8 @@ func (c *Call) TransferContext(size uint64) (context.Context, context.CancelFunc
 	return wait.WithIdleTimeout(c.Ctx, 2*c.sh.Timeout)
 }
 
-// RequestContext returns a context with the command timeout, for one request of a long command. The timeout does not expire while the
-// request's bytes are crossing a slow link.
+// RequestContext returns a context with the command timeout, for one request of a long command. The timeout does not expire while
+// the request's bytes are crossing a slow link.
 func (c *Call) RequestContext() (context.Context, context.CancelFunc) {
 	return wait.WithIdleTimeout(c.Ctx, c.sh.Timeout)
 }

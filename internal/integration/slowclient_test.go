@@ -246,7 +246,8 @@ func TestSlowClientFindsLeaderFirst(t *testing.T) {
 	})
 }
 
-// The leader freezes in the middle of a write. The client must send the data once more, to the new leader, and nothing to the others.
+// The leader freezes in the middle of a write. The client must send the data once more, to the new leader, and nothing to the
+// others.
 func TestSlowClientLeavesSilentLeader(t *testing.T) {
 	for _, route := range slowRoutes {
 		testcluster.Subtest(t, route.name, func(t *testing.T) {
@@ -335,7 +336,8 @@ func TestSlowClientWatchesLargeValues(t *testing.T) {
 	})
 }
 
-// Tolerating slow links must not delay a failover on a fast one: the client leaves a silent leader after 120 ms, whatever it writes.
+// Tolerating slow links must not delay a failover on a fast one: the client leaves a silent leader after 120 ms, whatever it
+// writes.
 func TestClientLeavesSilentLeaderInTime(t *testing.T) {
 	for _, size := range []int{8, 64 << 10, message.MaxData} {
 		testcluster.Subtest(t, fmt.Sprint(size, " bytes"), func(t *testing.T) {

@@ -96,8 +96,9 @@
 //	TRANSPORT16 Without credentials, plain HTTP requests for /healthz and /readyz get a status code, and nothing else.
 //	TRANSPORT17 Only a node can state for whom it sends a request. A client's Peer.Caller follows from its role or, in a cluster
 //	    without credentials, from the Unix user who owns its socket (caller.go).
-//	TRANSPORT18 A slow link is not a silent peer. While a frame between a client and a node arrives in parts, the client gets a sign
-//	    of life for them, whichever side receives it (progress.go). A write fails only if the peer reads nothing at all (socket.go).
+//	TRANSPORT18 A slow link is not a silent peer. While a frame between a client and a node arrives in parts, the client gets a
+//	    sign of life for them, whichever side receives it (progress.go). A write fails only if the peer reads nothing at all
+//	    (socket.go).
 //
 // The package knows nothing of Dragonboat or of the directory's rules, and never retries a request. Package client retries,
 // and package owner connects Dragonboat to the transport. Next: package owner.

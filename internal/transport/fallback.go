@@ -289,7 +289,8 @@ func (o *dialer) relayWorks(ctx context.Context, c *conn) bool {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		_, err := t.Call(ctx, node, message.New(message.TEST), nil)
-		return err == nil || t.LastReply(node).After(begin) || t.Moving(node) // a reply to any other request is as good, or a part of one
+		// A reply to any other request is as good, or a part of one.
+		return err == nil || t.LastReply(node).After(begin) || t.Moving(node)
 	}
 	if answers(relayInterval + 2*c.roundTrip) {
 		return true

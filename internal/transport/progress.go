@@ -6,23 +6,23 @@ import (
 	"dmalloc/message"
 )
 
-// On a slow link, one long frame takes seconds, and every frame after it waits. A client that saw only whole frames would take its
-// node for dead. This file gives it two ways to tell a slow link from a silent node (TRANSPORT18):
+// On a slow link, one long frame takes seconds, and every frame after it waits. A client that saw only whole frames would take
+// its node for dead. This file gives it two ways to tell a slow link from a silent node (TRANSPORT18):
 //
 //   - Moved says when a part of a long frame last passed, in either direction. The client sees the parts that it receives. It
 //     cannot see the parts that it sends, because a port forward accepts megabytes at once, and so does the kernel of a frozen
 //     node. The node therefore reports them.
 //   - Barrier finds out when a request and its reply can no longer be waiting in a queue.
 
-// progressInterval is how long a frame must have been arriving to count as slow, and the time between two reports of its progress.
-// It is a quarter of the time for which a client lets a node be silent.
+// progressInterval is how long a frame must have been arriving to count as slow, and the time between two reports of its
+// progress. It is a quarter of the time for which a client lets a node be silent.
 const progressInterval = 30 * time.Millisecond
 
 // progressID is the ID of the alive frames that report progress. No request has it, so older clients take only the sign of life.
 const progressID = 0
 
-// progressReader reads from the socket of a connection, and notices a frame that arrives in parts. It reads no clock for a frame that
-// arrives at once. Only the connection's reader uses it.
+// progressReader reads from the socket of a connection, and notices a frame that arrives in parts. It reads no clock for a frame
+// that arrives at once. Only the connection's reader uses it.
 type progressReader struct {
 	c       *conn
 	inFrame bool  // bytes have been read since the last frame was complete
@@ -103,8 +103,8 @@ func (c *conn) noteMoved() {
 	}
 }
 
-// Moved returns when a slow frame last made progress on a client's way to or from a node, or the zero time if none has. If another
-// node relays, that shows nothing about the node itself, except that its reply may have to wait.
+// Moved returns when a slow frame last made progress on a client's way to or from a node, or the zero time if none has. If
+// another node relays, that shows nothing about the node itself, except that its reply may have to wait.
 func (t *Transport) Moved(to message.NodeID) time.Time {
 	l, e := t.nextLink(to)
 	if e != nil {
@@ -113,16 +113,16 @@ func (t *Transport) Moved(to message.NodeID) time.Time {
 	return t.timeOf(l.moved.Load())
 }
 
-// maxProgressGap is the longest pause between the parts of a slow frame. At 1 Mbit/s, a TLS record or the buffer of a port forward
-// takes a quarter of a second, and several connections may take turns.
+// maxProgressGap is the longest pause between the parts of a slow frame. At 1 Mbit/s, a TLS record or the buffer of a port
+// forward takes a quarter of a second, and several connections may take turns.
 const maxProgressGap = 2 * time.Second
 
 // Moving reports whether a slow frame is probably on its way to or from a node, so that a probe would have to wait for it.
 func (t *Transport) Moving(to message.NodeID) bool { return time.Since(t.Moved(to)) < maxProgressGap }
 
 // Barrier sends a probe after the request with the given ID, on the same connection, and calls passed when the peer has answered.
-// A connection keeps its frames in order. So by then the request has reached the peer, and any reply that the peer had already sent
-// has arrived. The peer is the first hop, so that no link between nodes can lose the probe.
+// A connection keeps its frames in order. So by then the request has reached the peer, and any reply that the peer had already
+// sent has arrived. The peer is the first hop, so that no link between nodes can lose the probe.
 //
 // passed must not block. It is also called if the request is no longer pending, or the connection fails. If the probe cannot be
 // sent now, because the connection is still being dialed or its queue is full, ok is false. probe can be passed to Forget.
@@ -147,8 +147,8 @@ func (t *Transport) Barrier(id uint64, passed func()) (probe uint64, ok bool) {
 	return probe, e == nil
 }
 
-// Retired reports whether a pending request was sent on a relayed connection that has since been given up. A copy of it would take
-// another connection.
+// Retired reports whether a pending request was sent on a relayed connection that has since been given up. A copy of it would
+// take another connection.
 func (t *Transport) Retired(id uint64) bool {
 	q := t.pending.queueOf(id)
 	return q != nil && q.retired.Load()

@@ -65,7 +65,8 @@ func TestFrozenNodeShowsNoProgress(t *testing.T) {
 
 		time.Sleep(maxProgressGap + time.Second)
 		if client.Heard(0).After(frozen) || client.Moving(0) {
-			t.Errorf("heard %v after the node froze, and Moving is %t; want neither", client.Heard(0).Sub(frozen), client.Moving(0))
+			t.Errorf("heard %v after the node froze, and Moving is %t; want neither",
+				client.Heard(0).Sub(frozen), client.Moving(0))
 		}
 	})
 }
@@ -75,7 +76,8 @@ func TestFastFramesAreNotReported(t *testing.T) {
 		node, client, _ := slowPair(t, 125_000_000)
 		_, result := askLong(client)
 		if err := <-result; err != nil || !client.Moved(0).IsZero() || stat(node, framesOut) != 2 {
-			t.Errorf("%v, moved at %v, the node sent %d frames; want only two replies", err, client.Moved(0), stat(node, framesOut))
+			t.Errorf("%v, moved at %v, the node sent %d frames; want only two replies",
+				err, client.Moved(0), stat(node, framesOut))
 		}
 	})
 }

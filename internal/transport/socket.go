@@ -14,11 +14,12 @@ import (
 // large part of its buffer is free, which on a slow link can take longer than that timeout. A new write takes whatever is free.
 const writeChecks = 4
 
-// resumesWrites is whether a write can continue after its deadline. Windows cancels such a write, without telling how much it has sent.
+// resumesWrites is whether a write can continue after its deadline. Windows cancels such a write, without telling how much it has
+// sent.
 const resumesWrites = runtime.GOOS != "windows"
 
-// patientSocket is a socket whose writes fail only if the peer reads nothing at all for a while. It must be below TLS, because a TLS
-// connection cannot continue after a write has timed out.
+// patientSocket is a socket whose writes fail only if the peer reads nothing at all for a while. It must be below TLS, because a
+// TLS connection cannot continue after a write has timed out.
 type patientSocket struct {
 	net.Conn
 	patience atomic.Int64 // a time.Duration; 0 during the handshake, whose deadline is final

@@ -203,7 +203,8 @@ func (s *Source) poll(
 			}
 			return o.m, o.m.Err()
 		case <-ping.C:
-			if link, ok := s.Transport.(slowLink); ok && link.Moving(to) { // it may be the reply, which a new poll would only repeat
+			// The message on a slow link may be the reply, which a new poll would only repeat.
+			if link, ok := s.Transport.(slowLink); ok && link.Moving(to) {
 				begin = time.Now()
 				continue
 			}

@@ -37,7 +37,8 @@ func WithIdleTimeout(ctx context.Context, timeout time.Duration) (context.Contex
 	}
 }
 
-// Renew reports progress to all idle timeouts of ctx. They start again after next, which is when the caller will look at its work again.
+// Renew reports progress to all idle timeouts of ctx. They start again after next, which is when the caller will look at its work
+// again.
 func Renew(ctx context.Context, next time.Duration) {
 	for {
 		c, ok := ctx.Value(idleKey{}).(*idleContext)

@@ -27,7 +27,8 @@ func TestIdleTimeoutCountsFromLastProgress(t *testing.T) {
 		}{{derived, 13 * time.Second}, {inner, 13 * time.Second}, {outer, 14 * time.Second}} {
 			<-want.ctx.Done()
 			deadline, _ := want.ctx.Deadline()
-			if err := want.ctx.Err(); err != context.DeadlineExceeded || time.Since(begin) != want.after || !deadline.Equal(time.Now()) {
+			err := want.ctx.Err()
+			if err != context.DeadlineExceeded || time.Since(begin) != want.after || !deadline.Equal(time.Now()) {
 				t.Errorf("context %d ended with %v after %v, want its deadline after %v", i, err, time.Since(begin), want.after)
 			}
 		}

@@ -24,8 +24,8 @@ func drawLink(dice *rand.Rand, megabits ...int) memnet.Link {
 	}
 }
 
-// clientOptions returns the options of a new client of the workloads. In a world with slow clients, every second one is behind a link
-// of its own.
+// clientOptions returns the options of a new client of the workloads. In a world with slow clients, every second one is behind a
+// link of its own.
 func (w world) clientOptions(c *testcluster.Cluster, dice *rand.Rand) client.Options {
 	o := c.Options()
 	if w.slowClients && dice.IntN(2) == 0 {
@@ -69,7 +69,8 @@ func slowClient(r *run) {
 			up, down := host.Carried()
 			carried := max(up-upBefore, down-downBefore)
 			if err == nil && carried > maxCopies*len(data)*11/10 {
-				r.fail(history.Defect, "%s: %d bytes crossed the link, want at most %d copies of %d", what, carried, maxCopies, len(data))
+				r.fail(history.Defect, "%s: %d bytes crossed the link, want at most %d copies of %d",
+					what, carried, maxCopies, len(data))
 			}
 			return err
 		})

@@ -2,8 +2,8 @@ package memnet
 
 import "time"
 
-// Link describes a slow connection between a host and the rest of the network, such as a VPN. Unlike the bandwidth of NewWide, it is
-// shared by all of the host's connections, which take turns.
+// Link describes a slow connection between a host and the rest of the network, such as a VPN. Unlike the bandwidth of NewWide, it
+// is shared by all of the host's connections, which take turns.
 type Link struct {
 	Bandwidth int           // bytes a second in each direction
 	Burst     int           // the most bytes that arrive at once: a packet, a TLS record, or the buffer of a port forward
