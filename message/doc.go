@@ -472,8 +472,8 @@
 //   - While members of the registers are down, a node may also send a client one REGLAYOUT. Clients from before format 8 reply
 //     InvalidArgument, and then get a register configuration without those members (docs/design/registers.md).
 //
-// A node closes a connection if it receives anything other than a frame, or if the client reads nothing of its replies for 10 s. It
-// accepts 4096 connections. Package transport describes the rest: connection classes, relaying and Raft's frames.
+// A node closes a connection if it receives anything other than a frame, or if the client reads nothing of its replies for 10 s.
+// It accepts 4096 connections. Package transport describes the rest: connection classes, relaying and Raft's frames.
 //
 // # 13. Operations
 //
