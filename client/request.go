@@ -92,13 +92,6 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 
 	r := h.request(ctx, company, m)
 	defer r.close()
-	if command := r.commandFence(); command != nil && r.outcome.logged {
-		defer func() {
-			if end.mayBeApplied {
-				command.NoteChange()
-			}
-		}()
-	}
 	addNameChecks(r.intent.lookups, m) // if an address came from a name, the company must check that name
 	if h.cfg.Near && m.Op == message.READ && h.homeOwns(company) {
 		r.route.nearby = h.cfg.Home

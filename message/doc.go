@@ -328,8 +328,9 @@
 // and index is that of the state that VERIFY has captured, or 0. Length 1 cancels the work, and so do 10 s without a request.
 //
 // In DIRECTORY, epoch is the epoch of the client's copy. If the node's copy has the same epoch, the reply has no data. Value 1
-// requests a linearizable read, which only the leader of company 0 serves. A client needs the following fields of the JSON, in
-// which the first company is company 0:
+// requests a linearizable read, which only the leader of company 0 serves. In other replies, token is the sum of the companies'
+// generations, and length says for how many nanoseconds, at least, they have been in force; both may be 0. A client needs the
+// following fields of the JSON, in which the first company is company 0:
 //
 //	{"epoch":4,
 //	 "nodes":[{"id":0,"address":"10.0.0.2:7000"}, …],                            "gone":true: it has left
@@ -506,7 +507,7 @@
 //	15  WHOISLEADER  company                       op 16 LEADER_OK with final, term, and value: the ms without a leader
 //	                                               before this one; or op 17 LEADER_AGAIN if the leader is unknown, with
 //	                                               term: the highest that the node has seen, or 0
-//	32  DIRECTORY    epoch, value                  epoch, data: section 9
+//	32  DIRECTORY    epoch, value                  epoch, token, length, data: section 9
 //	33  STATUS, 34 STATS                           data (JSON)
 //	37  ELECTIONS    value                         data (JSON): the leaders that the node saw; value 1: also the campaigns
 //	35  SQL          data: a read-only query       data (JSON): rows of this node's page table

@@ -1,11 +1,27 @@
 package message
 
+import "time"
+
 // This file has the views of the messages about the cluster, snapshots, receipts and diagnostics.
 //
 // A view is a struct that names the operands (Size, Value, Token and Length) of one kind of request or reply. Its method Operands
 // encodes it, for message.Set, and the method of Message that has the view's name decodes it. A field that is "not validated" is
 // a raw number from the sender, whose range the receiver must check. Section numbers refer to the specification in doc.go and
 // doc_*.go.
+
+// DirectoryReply is the reply to a DIRECTORY that reads the node's copy. An older program leaves it zero.
+type DirectoryReply struct {
+	Generations uint64        // the greatest Directory.Generations that the node has seen
+	Known       time.Duration // for how long, at least, those generations have been in force; not validated
+}
+
+func (v DirectoryReply) Operands() Operands {
+	return Operands{Token: v.Generations, Length: uint64(v.Known)}
+}
+
+func (m *Message) DirectoryReply() DirectoryReply {
+	return DirectoryReply{Generations: m.Token, Known: time.Duration(m.Length)}
+}
 
 // RecordRequest is a RECORD: section 4.
 type RecordRequest struct {

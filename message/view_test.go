@@ -38,6 +38,7 @@ func TestViews(t *testing.T) {
 	pinView(t, (*Message).MapRequest, MapRequest{Step: 2, Token: 3, Epoch: 4, Offset: 5}, Message{Value: 2, Token: 3, Length: 4, Size: 5})
 	pinView(t, (*Message).MapReply, MapReply{Size: 2, Token: 3, Epoch: 4, Home: 5}, Message{Size: 2, Token: 3, Length: 4, Value: 5})
 	pinView(t, (*Message).NameStep, NameStep{Step: 2, Tag: 3, Generation: 4}, Message{Value: 2, Token: 3, Length: 4})
+	pinView(t, (*Message).DirectoryReply, DirectoryReply{Generations: 2, Known: 3}, Message{Token: 2, Length: 3})
 	pinView(t, (*Message).NamesReply, NamesReply{Generations: 2, Reindexing: true}, Message{Token: 2, Length: 1})
 	pinView(t, (*Message).PrepareReply, PrepareReply{Prepared: true, Acks: 3}, Message{Value: 1, Length: 3})
 	pinView(t, (*Message).OutcomeReply, OutcomeReply{Committed: true, Size: 3, Tag: 4}, Message{Value: 1, Size: 3, Token: 4})

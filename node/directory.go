@@ -62,6 +62,7 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 			continue
 		}
 
+		n.generations.learn(next)
 		if n.table != nil {
 			n.table.SetDirectory(next)
 		}
@@ -169,6 +170,7 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 	d := n.directory.Load()
 	a := m.Answer(message.Done, "")
 	a.Epoch = d.Epoch
+	message.Set(a, n.generations.report())
 	if m.Epoch > d.Epoch { // the caller knows a newer directory, so fetch that in the background
 		n.refreshing.Start(n.spawn, n.refreshDirectory) // does nothing if such a fetch is already running
 	}

@@ -82,6 +82,7 @@ func (n *Node) openWeb() (err error) {
 		Control:   n.control,
 		Graph:     outside.Graph,
 		Directory: n.directorySince,
+		BegunBy:   n.generationsBegunBy,
 
 		// What it needs of this node.
 		Ready:           n.unready, // returns nil if the node is ready, and otherwise the reason

@@ -52,6 +52,8 @@ type Node struct {
 	cfg     Config
 	started time.Time
 
+	generations generationClock // since when the last restore or recovery has been in force
+
 	// The data directory, and the replicas in it.
 	lock     *flock.Flock // keeps other processes out
 	identity *identity    // whose files it holds, and which replicas
@@ -165,6 +167,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.openFiles(); err != nil {
 		return nil, err
 	}
+	n.generations.open(n.started, n.identity)
 	if err := n.openSpill(); err != nil {
 		return nil, err
 	}

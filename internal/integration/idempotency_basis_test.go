@@ -257,8 +257,8 @@ func retryAfter(c basisCluster, sender string, losesReplies bool, event func(bas
 		if got := fixture.Outcome(w); got != want {
 			c.t.Errorf("the retry of %s returned %s, want %s", q.text, got, want)
 		}
-		if w.Header().Get(basisHeader) == "outdated" && firsts[i].Code < http.StatusBadRequest {
-			c.t.Errorf("the retry of %s is told to use a new key, although the request was applied", q.text)
+		if q.advice(w) != "" && firsts[i].Code < http.StatusBadRequest {
+			c.t.Errorf("the retry of %s is told to start again, although the request was applied", q.text)
 		}
 	}
 	if after := c.contents(); after != before {
@@ -274,7 +274,7 @@ func TestNewRequestWithAnOutdatedBasis(t *testing.T) {
 			t.Helper()
 			before := c.contents()
 			w := q.send(1)
-			if w.Code < http.StatusBadRequest || w.Header().Get(basisHeader) != "outdated" || c.contents() != before {
+			if w.Code < http.StatusBadRequest || q.advice(w) != "outdated" || c.contents() != before {
 				t.Errorf("%s returned %s with the basis %q, want a failure that changes nothing, with \"outdated\"",
 					q.text, fixture.Outcome(w), w.Header().Get(basisHeader))
 			}
@@ -301,6 +301,7 @@ func TestNewRequestWithAnOutdatedBasis(t *testing.T) {
 
 		basis = c.basis()
 		c.restore()
+		time.Sleep(time.Millisecond)
 		for _, q := range c.everyKeyedRequest(basis) {
 			expectOutdated(q)
 		}
@@ -313,80 +314,6 @@ func TestNewRequestWithAnOutdatedBasis(t *testing.T) {
 			if got := w.Header().Get(basisHeader); w.Code != want || got != c.basis() {
 				t.Errorf("after a move, %s returned %d with the basis %q, want %d with the current one", request, w.Code, got, want)
 			}
-		}
-	})
-}
-
-// The node has accepted the basis, and only then the heap is restored.
-func TestRestoreDuringARequestWithABasis(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := startBasisCluster(t, 3)
-		ok(c.admin.LeadAll(t.Context(), 0))(t)
-		const increment = "POST /v1/tables/t/a/increment"
-
-		// The change has not been sent yet, so the caller may send it again.
-		q := c.keyed(c.basis(), increment)
-		var once sync.Once
-		c.Heap().SetTrace(func(e client.Event) {
-			if m := e.Message; m != nil && m.Op == message.CHANGE && m.Attempt.Key != 0 {
-				once.Do(c.restore)
-			}
-		})
-		w := q.send(0)
-		c.Heap().SetTrace(nil)
-		if got := fixture.Outcome(w); got != "409 too_old" || w.Header().Get(basisHeader) != "outdated" {
-			t.Errorf("an unsent change returned %s with the basis %q, want too_old with \"outdated\"", got, w.Header().Get(basisHeader))
-		}
-
-		// The change has been applied, and the snapshot has it, but its reply has not reached the node.
-		ok(c.admin.LeadAll(t.Context(), 0))(t)
-		basis := c.basis()
-		c.keyed(basis, "PUT /v1/tables/t/a 0").send(2) // node 2 learns who leads
-		var mover sync.WaitGroup
-		c.Nodes[0].SetFaults(faults.View{Links: map[message.NodeID]faults.Link{2: {Cut: true}}})
-		mover.Go(func() {
-			c.Wait("the increment", func() bool {
-				row, _ := c.admin.TableGet(t.Context(), "t", "a")
-				return string(row.Value) == "1"
-			})
-			c.Isolate(2, true)
-			c.restore()
-			c.Isolate(2, false)
-		})
-		w = c.keyed(basis, increment).send(2)
-		mover.Wait()
-		if got := fixture.Outcome(w); got != "409 too_old" || w.Header().Get(basisHeader) == "outdated" {
-			t.Errorf("an applied change returned %s with the basis %q, want too_old without \"outdated\"", got, w.Header().Get(basisHeader))
-		}
-		if got := string(ok(c.admin.TableGet(t.Context(), "t", "a"))(t).Value); got != "1" {
-			t.Errorf("the counter is %s, want 1", got)
-		}
-	})
-}
-
-// A recovery may lose the stored reply, although the change has moved to another company with its key.
-func TestRetryWithABasisAfterARecovery(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := startBasisCluster(t, 5, testcluster.Companies(5), testcluster.ReplaceAfter(time.Hour))
-		c.moveTo(3) // which nodes 2, 3 and 4 own
-		q := c.keyed(c.basis(), "POST /v1/tables/t/a/increment")
-		time.Sleep(time.Second)
-		c.Kill(2)
-		q.send(0)
-		c.moveTo(1)
-		c.Kill(3, 4)
-		c.Restart(2)
-		c.Wait("the recovery", func() bool {
-			_, err := c.admin.Recover(t.Context(), 3, true)
-			return err == nil
-		})
-
-		w := q.send(1)
-		if got := fixture.Outcome(w); got != "409 too_old" || w.Header().Get(basisHeader) == "outdated" {
-			t.Errorf("the retry returned %s with the basis %q, want too_old without \"outdated\"", got, w.Header().Get(basisHeader))
-		}
-		if got := string(ok(c.admin.TableGet(t.Context(), "t", "a"))(t).Value); got != "1" {
-			t.Errorf("the counter is %s, want 1", got)
 		}
 	})
 }

@@ -16,7 +16,8 @@ class Proxy(http.server.ThreadingHTTPServer):
     """Forwards each request to the next node, so a retry never reaches the node that handled the first attempt.
 
     `intercept(request)` may return the raw bytes to send instead of forwarding. If `lose(request)` is true, the node
-    handles the request, but the connection is closed without the reply.
+    handles the request, but the connection is closed without the reply. If `repeat(request)` is true after a node has
+    handled the request, the proxy discards the reply and forwards the same request again, as nginx may.
     """
 
     request_queue_size = 64
@@ -28,7 +29,7 @@ class Proxy(http.server.ThreadingHTTPServer):
         self.nodes = nodes
         self.requests = []
         self.lost = []
-        self.intercept = self.lose = lambda request: None
+        self.intercept = self.lose = self.repeat = lambda request: None
         self.sockets = set()
         self.thread = threading.Thread(target=self.serve_forever, args=(0.01,))
         self.thread.start()
@@ -77,15 +78,24 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if (reply := proxy.intercept(request)) is not None:
             self.wfile.write(reply)
             return
+        while self.ask(request, body):
+            proxy.requests.append(request)
+
+    def ask(self, request, body):
+        """Forward a request to the next node, and report whether to repeat it."""
+        proxy = self.server
         node = http.client.HTTPConnection(proxy.nodes[len(proxy.requests) % len(proxy.nodes)], timeout=PATIENCE)
         with contextlib.closing(node):
             node.request(self.command, self.path, body or None, dict(self.headers))
             with node.sock.dup() as upstream, node.getresponse() as response:
                 proxy.sockets.add(upstream)
+                if proxy.repeat(request):
+                    return True
                 if proxy.lose(request):
                     proxy.lost.append(request)
                 else:
                     self.relay(response)
+        return False
 
     def relay(self, response):
         self.send_response_only(response.status)

@@ -4,7 +4,7 @@ import pytest
 
 import dmalloc
 from harness import PATIENCE, Cluster
-from proxy import Proxy
+from proxy import Proxy, refusal, reply
 
 
 def bases(proxy, call):
@@ -94,6 +94,55 @@ def test_a_retry_after_a_restore_is_not_applied(single):
     with pytest.raises(dmalloc.OutcomeUnknown):
         table.increment("a")
     assert table["a"] == 1
+
+
+def test_an_attempt_that_a_proxy_repeats_after_a_restore_is_not_applied(single):
+    cluster, proxy, heap = single
+    table = heap.create_table("t", values="int")
+    table["a"] = 0
+
+    def restore_once(request):
+        proxy.repeat = lambda request: False
+        restore(cluster)
+        return True
+
+    proxy.repeat = restore_once
+    with pytest.raises(dmalloc.TooOld):
+        table.increment("a")
+    assert table["a"] == 1
+
+
+def test_a_call_after_a_restore_survives_a_failed_attempt(single):
+    cluster, proxy, heap = single
+    table = heap.create_table("t", values="int")
+    table["a"] = 0
+    restore(cluster)
+    proxy.intercept = lambda request: reply(502, "") if request.age == "0" and request.basis != "none" else None
+    assert table.increment("a") == 1
+
+
+def advise(advice):
+    return refusal(409, "too_old").replace(b"\r\n", f"\r\nIdempotency-Basis: {advice}\r\n".encode(), 1)
+
+
+def test_a_renewed_basis_keeps_the_key(proxy, proxied, name):
+    table = proxied.create_table(name, values="int")
+    table["a"] = 0
+    (basis,) = bases(proxy, lambda: table.put("a", 0))
+    replies = [advise(f"{basis}; max-age=9999")]
+    proxy.intercept = lambda request: replies.pop() if request.key and replies else None
+    assert bases(proxy, lambda: table.increment("a")) == [basis, basis]
+    assert len({request.key for request in proxy.requests if request.key}) == 1
+
+
+def test_an_outage_after_a_renewal_does_not_hide_the_doubt(proxy, name):
+    with dmalloc.connect(proxy.address, timeout=PATIENCE) as heap:
+        heap.create_table(name, values="int")
+        table = heap.with_timeout(0.5).table(name)
+        replies = [advise("renewed; max-age=9999")]
+        proxy.intercept = lambda request: replies.pop() if replies else refusal(429, "busy")
+        with pytest.raises(dmalloc.TooOld):
+            table.increment("a")
 
 
 def test_a_retry_does_not_reach_a_new_table_of_the_same_name(single):

@@ -14,10 +14,14 @@ import (
 // MaxText limits the text of a basis. It travels in HTTP headers, which proxies limit to as little as 4 KiB in total.
 const MaxText = 2048
 
+// renewalGrowth is the most by which Renew lengthens a text.
+const renewalGrowth = 16
+
 // Basis is the state of the directory on which a request with an idempotency key depends. Senders keep its text across upgrades,
 // so the JSON names must not change.
 type Basis struct {
 	Generations uint64  `json:"generations"` // of the directory; every restore and recovery raises it
+	Fence       uint64  `json:"fence"`       // of the directory; only a restore raises it
 	Tables      []table `json:"tables,omitempty"`
 }
 
@@ -39,7 +43,7 @@ func Issue(d *message.Directory, tables []string) string {
 		return ""
 	}
 
-	b := Basis{Generations: d.Generations()}
+	b := Basis{Generations: d.Generations(), Fence: d.Fence()}
 	for _, name := range tables {
 		t := d.Table(name)
 		if t == nil || !isPlain(t) {
@@ -56,12 +60,22 @@ func Issue(d *message.Directory, tables []string) string {
 		})
 	}
 
-	text := base64.RawURLEncoding.EncodeToString(message.JSON(b))
-	if len(text) > MaxText {
+	text := b.text()
+	if len(text) > MaxText-renewalGrowth {
 		return ""
 	}
 	return text
 }
+
+// Renew returns the text of b with the generations of d. A request sends the same messages with either text (BASIS4). ok is false
+// unless recoveries, and no restore, separate b from d.
+func (b *Basis) Renew(d *message.Directory) (text string, ok bool) {
+	renewed := *b
+	renewed.Generations = d.Generations()
+	return renewed.text(), b.Fence == d.Fence() && b.Generations < d.Generations()
+}
+
+func (b *Basis) text() string { return base64.RawURLEncoding.EncodeToString(message.JSON(b)) }
 
 // isPlain reports whether t is neither a namespace nor content-addressed. A change in one of those may take steps that a basis does
 // not cover.

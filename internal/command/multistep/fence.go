@@ -16,7 +16,6 @@ type Fence struct {
 	newest *message.Directory           // the newest directory that Check has seen
 	used   map[message.CompanyID]uint64 // the generation of each company that has replied
 	err    error                        // ErrReplaced, once one of those generations has ended
-	sent   bool                         // a company may have applied one of the command's changes
 }
 
 // Begin returns a context with a new fence, or ctx itself if it already has one. The command depends on no generation until its
@@ -40,33 +39,19 @@ func At(ctx context.Context, d *message.Directory) context.Context {
 	return Since(ctx, 1, first.Generation)
 }
 
-// Require is like At, but keeps a fence that ctx already has, and adds to it.
+// Require makes a command depend on the generations of all companies in d. It keeps a fence that ctx already has, and adds to it.
 func Require(ctx context.Context, d *message.Directory) context.Context {
+	ctx = Begin(ctx)
 	f := From(ctx)
-	if f == nil {
-		return At(ctx, d)
-	}
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if _, depends := f.used[1]; !depends {
-		f.used[1] = cmp.Or(d.Company(1), new(message.Company)).Generation
+	for _, c := range d.Companies {
+		if _, depends := f.used[c.ID]; !depends {
+			f.used[c.ID] = c.Generation
+		}
 	}
 	return ctx
-}
-
-// NoteChange records that a company may have applied a change of the command.
-func (f *Fence) NoteChange() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.sent = true
-}
-
-// MayHaveChanged reports whether NoteChange was called. If not, a command that the fence has stopped has had no effect.
-func (f *Fence) MayHaveChanged() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.sent
 }
 
 // From returns the fence of ctx, or nil.

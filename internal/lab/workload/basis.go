@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"time"
 
 	"dmalloc/internal/command/basis"
 )
@@ -67,11 +68,18 @@ func (s *Set) openWithBasis(ctx context.Context, q httpRequest, by caller, rng *
 		return nil, err
 	}
 
-	switch issued := a.Header.Get(basisHeader); {
-	case issued == "outdated" && !c.answered:
+	issued, maxAge, conditional := strings.Cut(a.Header.Get(basisHeader), "; max-age=")
+	limit, _ := time.ParseDuration(maxAge + "s")
+	mayFollow := !c.answered && (!conditional || time.Since(*by.first) < limit)
+	switch {
+	case mayFollow && issued == "outdated":
 		_ = a.Body.Close()
 		s.issued.Delete(subjectOf(q))
 		*c = carried{text: "none", keySuffix: " again"}
+		return s.openWithBasis(ctx, q, by, rng)
+	case mayFollow && conditional: // the basis was renewed after a recovery
+		_ = a.Body.Close()
+		c.text = issued
 		return s.openWithBasis(ctx, q, by, rng)
 	case issued != "outdated" && issued != "":
 		s.issued.Store(subjectOf(q), issued)

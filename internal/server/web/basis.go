@@ -3,7 +3,9 @@ package web
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
+	"time"
 
 	"dmalloc/internal/command/basis"
 	"dmalloc/internal/command/multistep"
@@ -19,6 +21,16 @@ const (
 	// outdatedBasis, in the response to a failed request, says that the basis may have caused the failure, and that no attempt with
 	// this key has had or will have an effect. The sender may therefore repeat the request with a new key.
 	outdatedBasis = "outdated"
+	// maxAgeSuffix follows outdatedBasis, or a basis with which to continue under the same key. It makes that advice conditional: the
+	// first attempt must have begun less than so many seconds before the response arrives.
+	maxAgeSuffix = "; max-age=%.6f"
+)
+
+const (
+	// responseTransit is how long an attempt and its response are assumed to travel. Safety does not depend on it.
+	responseTransit = time.Second
+	// slowestClock is the rate of a sender's clock, relative to a node's, that max-age allows for.
+	slowestClock = 0.999
 )
 
 var errOldBasis = message.Errorf(message.TooOld, "the "+basisHeader+" is out of date, because the heap has since been restored "+
@@ -58,15 +70,14 @@ func (c *Call) OnBasis(ctx context.Context, tables []string, change func(context
 	}
 
 	var err error
-	outdated := false
+	next := ""
 	if c.basis == nil {
 		err = change(ctx)
 	} else {
-		outdated, err = c.changeOnBasis(ctx, change)
+		next, err = c.changeOnBasis(ctx, change)
 	}
 
-	next := outdatedBasis
-	if !outdated {
+	if next == "" {
 		next = basis.Issue(c.s.cfg.Directory(0), tables)
 	}
 	if next != "" && next != given {
@@ -75,44 +86,58 @@ func (c *Call) OnBasis(ctx context.Context, tables []string, change func(context
 	return err
 }
 
-// changeOnBasis is OnBasis for a request that has a basis. outdated says whether to respond with outdatedBasis.
-func (c *Call) changeOnBasis(ctx context.Context, change func(context.Context) error) (outdated bool, err error) {
+// changeOnBasis is OnBasis for a request that has a basis. advice, unless it is empty, tells the sender how to get past err.
+func (c *Call) changeOnBasis(ctx context.Context, change func(context.Context) error) (advice string, err error) {
 	attempt, err := c.attempt()
 	if err != nil {
-		return false, err
+		return "", err
 	}
-	// A restore discards the stored replies, so then only the age can show that no earlier attempt has had an effect.
-	isFirst := attempt.Age == 0
 
 	d := c.s.cfg.Directory(0)
 	tables, ok := c.basis.Resolve(d)
 	if !ok || !c.basis.Current(d) { // the node's copy of the directory may be the one that is out of date
 		if d, err = c.keyed.Decided(ctx); err != nil {
-			return false, err
+			return "", err
 		}
 		if tables, ok = c.basis.Resolve(d); !ok {
-			return isFirst, errOldBasis
+			return c.adviceAfterRollback(ctx, d, attempt.Age), errOldBasis
 		}
 	}
 
-	ctx = multistep.Require(ctx, d) // stops the change if there has been a restore that d does not show
-	err = change(basis.With(ctx, &basis.Attempt{Tables: tables, Retry: !isFirst}))
-	if message.CodeOf(err) == message.TooOld {
-		return isFirst && !multistep.From(ctx).MayHaveChanged(), err
-	}
-	if len(tables) == 0 || !dependsOnTables(err) {
-		return false, err
+	fenced := multistep.Require(ctx, d) // stops the change if there has been a restore or a recovery that d does not show
+	err = change(basis.With(fenced, &basis.Attempt{Tables: tables, Retry: attempt.Age != 0}))
+	tooOld := message.CodeOf(err) == message.TooOld
+	refused := len(tables) > 0 && dependsOnTables(err)
+	if !tooOld && !refused {
+		return "", err
 	}
 
-	// Every attempt gets this refusal, unless a recovery has lost its stored reply. Find out whether the present tables explain it.
+	// Find out whether the present directory explains the failure.
 	d, readErr := c.keyed.Decided(ctx)
 	switch {
 	case readErr != nil:
-		return false, readErr
+		return "", readErr
 	case d.Generations() != c.basis.Generations:
-		return false, errOldBasis
+		return c.adviceAfterRollback(ctx, d, attempt.Age), errOldBasis
+	case refused && !c.basis.Current(d): // every attempt gets this refusal
+		return outdatedBasis, err
 	}
-	return !c.basis.Current(d), err
+	return "", err
+}
+
+// adviceAfterRollback returns the advice for a request whose basis predates a restore or a recovery in d. Those discard stored
+// replies, so the request may go on only if it began later. The sender decides that, because a proxy may have repeated the attempt
+// without updating its age. The age only says when to stop looking for a greater max-age.
+func (c *Call) adviceAfterRollback(ctx context.Context, d *message.Directory, age time.Duration) string {
+	// After a restore, the companies refuse every attempt that has this basis. After a recovery they do not, so a node that lags
+	// may apply one, and the request must keep its key.
+	next, onlyRecovered := c.basis.Renew(d)
+	if !onlyRecovered {
+		next = outdatedBasis
+	}
+
+	since := c.s.cfg.BegunBy(ctx, d, c.began.Add(-age-responseTransit))
+	return next + fmt.Sprintf(maxAgeSuffix, slowestClock*time.Since(since).Seconds())
 }
 
 // dependsOnTables reports whether err is a refusal that the request might not have got with newer definitions of its tables.

@@ -121,6 +121,9 @@ type Config struct {
 	// Directory returns the node's copy of the directory. If that copy's Generations are less than the argument, it first tries
 	// to update the copy. If Directory is nil, the headers Heap-Generation and Idempotency-Basis are ignored.
 	Directory func(generations uint64) *message.Directory
+	// BegunBy returns a time by which the generations of d had begun. It asks other nodes unless it knows one before wanted. It
+	// must be set if Directory is.
+	BegunBy func(ctx context.Context, d *message.Directory, wanted time.Time) time.Time
 	// DropReply implements the injected fault `drop replies`. It is called for each request that may change something. If it
 	// returns true, the request is served, but its connection is closed without a response. It may be nil.
 	DropReply func() bool

@@ -5,17 +5,18 @@ Without one, a node must first store those in the directory, which costs a round
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from . import _clock
-from ._transport import Key, Response, Transport
-from .errors import Error
+from ._transport import INCONCLUSIVE, TRANSIENT, Key, Response, Transport
+from .errors import Closed, Error, OutcomeUnknown
 
 _HEADER = "idempotency-basis"
 _MAX_BASES = 1024
-# A restore makes a basis useless, and only a first attempt can recover from that. So an unused one expires.
+# A node cannot date a restore from before the cluster was last down, so a basis that is not used expires.
 _LIFETIME = 300.0
+_MAX_ROUNDS = 5  # of following a node's advice
 
 
 def request(
@@ -34,19 +35,46 @@ def request(
         basis, used = transport.bases.get(subject, ("none", 0.0))
         key.basis = basis if _clock.uptime() - used < _LIFETIME else "none"
 
-    try:
-        response = transport.request(method, path, body, key=key, **options)
-    except Error as error:
-        if error._headers.get(_HEADER) != "outdated":
-            raise
-        response = None
-    if response is None:  # no attempt with this key has changed anything, or ever will
-        transport.bases.clear()
-        key.replace()
-        key.basis = "none"
-        response = transport.request(method, path, body, key=key, **options)
-
+    response = _send(transport, key, lambda: transport.request(method, path, body, key=key, **options))
     if len(transport.bases) >= _MAX_BASES:
         transport.bases.clear()
     transport.bases[subject] = response.headers.get(_HEADER, key.basis), _clock.uptime()
     return response
+
+
+def _send(transport: Transport, key: Key, send: Callable[[], Response]) -> Response:
+    """Call `send`, and again if it has failed only because the basis of its key is out of date."""
+    doubt: Error | None = None  # an error which says that an attempt with this key may have been applied
+    for _ in range(_MAX_ROUNDS):
+        asked = _clock.uptime()
+        try:
+            return send()
+        except Error as error:
+            failure = error
+
+        refusal = failure.__cause__ if isinstance(failure, OutcomeUnknown) else failure
+        advice = refusal._headers.get(_HEADER, "") if isinstance(refusal, Error) else ""
+        if not _follow(advice, key, asked):
+            break
+        transport.bases.clear()
+        doubt = None if key.first_sent is None else doubt or failure
+
+    settled = isinstance(failure, Closed) or failure.code not in TRANSIENT | INCONCLUSIVE
+    raise failure if doubt is None or settled else doubt
+
+
+def _follow(advice: str, key: Key, asked: float) -> bool:
+    """Prepare `key` for another attempt, and report whether to make one. `advice` answers a request sent at `asked`."""
+    basis, conditional, max_age = advice.partition("; max-age=")
+    if key.first_sent is None or not (conditional or basis == "outdated"):
+        return False
+
+    if conditional and _clock.uptime() - key.first_sent >= float(max_age):
+        # The change may predate the restore or recovery. If the response may just have been slow, ask again.
+        return asked - key.first_sent < float(max_age)
+
+    if basis == "outdated":  # no attempt with this key has changed anything, or ever will
+        key.replace()
+        basis = "none"
+    key.basis = basis
+    return True

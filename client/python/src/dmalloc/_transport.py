@@ -35,7 +35,7 @@ _RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
 TRANSIENT = {"unavailable", "timeout", "busy", "leased", "not_leader", "stale", "retry", "elsewhere", "canceled"}
 MAYBE_APPLIED = {"unavailable", "timeout", "retry", "canceled", "internal"}
 # These are not the stored result of an idempotency key, so they say nothing about earlier attempts.
-_INCONCLUSIVE = {
+INCONCLUSIVE = {
     "internal", "too_old", "unauthorized", "forbidden", "not_found", "unknown", "closed", "pager_unavailable"
 }
 _jitter = random.SystemRandom()  # it has no state for a fork to copy, and leaves the application's seed alone
@@ -267,7 +267,7 @@ class Transport:
             if sent and repeat is not Repeat.SAFE and error.code in MAYBE_APPLIED:
                 in_doubt, deadline = True, min(deadline, started + _RETRY_WINDOW)
             if error.code not in TRANSIENT and not isinstance(error, errors.TLSError):
-                if in_doubt and error.code in _INCONCLUSIVE:
+                if in_doubt and error.code in INCONCLUSIVE:
                     raise _unknown(what, str(error)) from error
                 raise error
             timed_out = time.monotonic() - started >= 0.75 * limit
