@@ -112,6 +112,12 @@ func (t *Table[K, V]) Persist(ctx context.Context, key K) error {
 func expire(ctx context.Context, k kv.Key, ifVersion uint64, ttl time.Duration) error {
 	switch ifVersion {
 	case kv.NoVersion:
+		// The caller may have taken the condition from a read. An earlier attempt, which read a version, may then have succeeded.
+		if k.Store.MayRepeat(ctx) {
+			if err := k.Expire(ctx, kv.ImpossibleVersion, ttl); message.CodeOf(err) != message.Conflict {
+				return err
+			}
+		}
 		return message.Errorf(message.Conflict,
 			"cannot change the TTL of a key on the condition that it does not exist; give its version, or no condition")
 	case kv.AnyVersion:

@@ -266,6 +266,41 @@ func retryAfter(c basisCluster, sender string, losesReplies bool, event func(bas
 	}
 }
 
+// Some requests read before they send their change. A retry must not take a failure of that read for a stored refusal.
+func TestRetryWhoseReadFails(t *testing.T) {
+	requests := map[string]func(basisCluster) *keyedRequest{
+		"precondition": func(c basisCluster) *keyedRequest {
+			return c.keyed(c.basis(), "PUT /v1/tables/t/a 1", `If-None-Match: "7"`)
+		},
+		"precondition of a TTL": func(c basisCluster) *keyedRequest {
+			c.Do(c.t, "PUT /v1/tables/t/1 1")
+			return c.keyed(c.basis(), `PUT /v1/tables/t/1/ttl {"ttl":"1h"}`, `If-None-Match: "1"`)
+		},
+		"content": func(c basisCluster) *keyedRequest {
+			return c.keyed(c.basis(), `POST /v1/transactions {"do":[{"increment":{"table":"t","key":"1"}},`+
+				`{"put":{"table":"files","key":"","value":"x"}}]}`)
+		},
+	}
+	for name, request := range requests {
+		t.Run(name, func(t *testing.T) {
+			testcluster.Run(t, func(t *testing.T) {
+				c := startBasisCluster(t, 3)
+				const files = `PUT /v1/tables/files {"keys":"content","type":"text"}`
+				c.Do(t, files)
+				q := request(c)
+				first := q.send(0)
+				c.drop()
+				c.Do(t, "DELETE /v1/tables/files", files, `PUT /v1/tables/t {"keys":"int","type":"int"}`)
+
+				w := q.send(1)
+				if first.Code >= http.StatusBadRequest || w.Code != first.Code || q.advice(w) != "" {
+					t.Errorf("the request returned %s, and its retry %s with the advice %q; want success twice", first.Body, w.Body, q.advice(w))
+				}
+			})
+		})
+	}
+}
+
 // A request whose basis has long been out of date must neither act on the old table nor fail for good.
 func TestNewRequestWithAnOutdatedBasis(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

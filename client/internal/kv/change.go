@@ -94,7 +94,7 @@ func (st *Store) SwapExisting(
 	case NoVersion:
 		// The key was absent when it was read, so this request cannot succeed. It is sent all the same, because an earlier
 		// attempt may have succeeded, and the company then returns the stored reply.
-		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: impossibleVersion})
+		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: ImpossibleVersion})
 	case ExistingVersion:
 		// versionCheck tests existence here, so it must come third. A first attempt under an older format may have taken the case
 		// above, and its retry this one after an upgrade.

@@ -17,9 +17,9 @@ import (
 // reply to each number. A retry that sends the same numbers to the same companies therefore gets the first attempt's replies, and
 // changes nothing. Package idempotency states the rules in full.
 
-// impossibleVersion is a version that no key has. A check for it always fails, so a request with that check succeeds only if the
+// ImpossibleVersion is a version that no key has. A check for it always fails, so a request with that check succeeds only if the
 // company answers it with the stored reply to an earlier attempt.
-const impossibleVersion = math.MaxUint64 - 1
+const ImpossibleVersion = math.MaxUint64 - 1
 
 // pinnedSchema returns the table as it was at the request's first attempt. A table that is dropped and created again places its
 // keys in other companies, which would not recognise a repetition. The definition comes from the request's basis if that has
@@ -149,7 +149,7 @@ func (st *Store) droppedNamespace(d *message.Directory, name string, dropping bo
 		s, err := st.findSchema(&message.Directory{Tables: []message.Table{t}}, name)
 		if err == nil {
 			placeholder := *s
-			placeholder.markerVersion = impossibleVersion
+			placeholder.markerVersion = ImpossibleVersion
 			return &placeholder
 		}
 	}
@@ -254,7 +254,7 @@ func (st *Store) RemoveIdempotent(
 		switch {
 		case k.Version == 0:
 			// The first attempt may have removed the key. If not, this third check fails, and the company stores that refusal.
-			items = append(items, message.Item{Kind: message.CheckKey, Key: stored, Value: impossibleVersion})
+			items = append(items, message.Item{Kind: message.CheckKey, Key: stored, Value: ImpossibleVersion})
 		case ifVersion != AnyVersion:
 			items[1].Value = ifVersion // check the caller's version instead of the one that was read
 		}

@@ -83,7 +83,9 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 	// evaluate reads the resource, and returns its version if the preconditions hold, or else ImpossibleVersion.
 	evaluate := func() (when uint64, err error) {
 		r, err = x.Read()
-		if message.CodeOf(err) == message.Missing {
+		// A retry may read a new table of the same name, for which its key is invalid. If the request itself is, Apply says so.
+		mayBeReplaced := c.keyed != nil && message.CodeOf(err) == message.InvalidArgument
+		if message.CodeOf(err) == message.Missing || mayBeReplaced {
 			r, err = Resource{Kind: x.Kind}, nil
 		}
 		if err != nil || p.evaluate(r.Tags) != proceed {
