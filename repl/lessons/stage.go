@@ -23,7 +23,8 @@ const (
 
 	repairLimit   = time.Minute // for one stage of a repair, which may include several elections
 	repairPause   = 100 * time.Millisecond
-	stageAttempts = 2 // a replay can fail by chance, for example if a busy machine causes an election
+	answerLimit   = 5 * time.Second // for a running node that is too busy to report its log
+	stageAttempts = 2               // a replay can fail by chance, for example if a busy machine causes an election
 )
 
 // checkSuitable returns an error unless the lessons may and can use this cluster (LESSONS1).
@@ -203,6 +204,22 @@ func (p *player) view() (raftlog.View, error) {
 	return p.heap().RaftLogs(ctx, company, raftlog.View{})
 }
 
+// completeView is view, but asks again while a running node has not answered. A busy node would otherwise look like a change of
+// the scene.
+func (p *player) completeView() (raftlog.View, error) {
+	ctx, cancel := context.WithTimeout(p.c.Ctx, answerLimit)
+	defer cancel()
+
+	silent := func(r raftlog.Replica) bool { return r.State == raftlog.Unreachable }
+	for {
+		v, err := p.view()
+		complete := err == nil && !slices.ContainsFunc(v.Replicas, silent)
+		if complete || !wait.Sleep(ctx, repairPause) {
+			return v, err
+		}
+	}
+}
+
 // currentScene describes all that a step depends on, as a text to compare (LESSONS2). It omits what changes by itself while the
 // student reads, such as the progress of the followers of a company that is not held. It returns "" if the state is unknown.
 func (p *player) currentScene() string {
@@ -213,7 +230,7 @@ func (p *player) currentScene() string {
 		return ""
 	}
 	d := p.directory()
-	v, err := p.view()
+	v, err := p.completeView()
 	if err != nil {
 		return ""
 	}
