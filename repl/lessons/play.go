@@ -130,18 +130,27 @@ func (p *player) runCommand(command lesson.Command, files *scratchFiles, otherRo
 	defer cancel()
 	for {
 		output, ok := p.s.RunNested(p.c.Ctx, line, otherRows)
-		claim := command.Unmet(output)
-		switch {
-		case p.c.Ctx.Err() != nil:
+		if p.c.Ctx.Err() != nil {
 			return "", p.c.Ctx.Err()
-		case !ok && !command.Fails():
-			return output, fmt.Errorf("`%s` has failed", command.Line)
-		case claim == "":
-			return output, nil
-		case !command.Repeat || !wait.Sleep(repeating, repeatPause):
-			return output, fmt.Errorf("`%s` did not print %q", command.Line, claim)
+		}
+
+		// A command that is repeated may also fail for a while. For example, no message is pending until a node has done its work.
+		err := checkOutcome(command, output, ok)
+		if err == nil || !command.Repeat || !wait.Sleep(repeating, repeatPause) {
+			return output, err
 		}
 	}
+}
+
+// checkOutcome returns an error unless a command has ended as the lesson describes.
+func checkOutcome(command lesson.Command, output string, succeeded bool) error {
+	if !succeeded && !command.Fails() {
+		return fmt.Errorf("`%s` has failed", command.Line)
+	}
+	if claim := command.Unmet(output); claim != "" {
+		return fmt.Errorf("`%s` did not print %q", command.Line, claim)
+	}
+	return nil
 }
 
 // explainDerailment says what to do after a step that did not go as the lesson describes.
