@@ -77,8 +77,6 @@ func sized(points int, s string) string {
 	return tagged(`FONT POINT-SIZE="`+strconv.Itoa(points)+`"`, s)
 }
 
-func small(colour, s string) string { return tagged(`FONT POINT-SIZE="8" COLOR="`+colour+`"`, s) }
-
 // tagged wraps content in a tag. It omits the tag for empty content, which Graphviz would reject.
 func tagged(tag, content string) string {
 	if content == "" {
