@@ -31,7 +31,8 @@ func (b Block) Text() string { return strings.Join(b.Lines, "\n") + "\n" }
 
 // ShellLines returns the commands of an sh block, with continuation lines joined and comment lines removed.
 func (b Block) ShellLines() []string {
-	lines := strings.Split(strings.ReplaceAll(b.Text(), "\\\n", " "), "\n")
+	joinContinued := strings.NewReplacer("\\\n", " ", "&&\n", "&& ")
+	lines := strings.Split(joinContinued.Replace(b.Text()), "\n")
 	return slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "#") })
 }
 
