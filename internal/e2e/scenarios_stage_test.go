@@ -286,20 +286,18 @@ func (s *stage) awaitAll(what string, condition func(*stage, program) error) {
 	})
 }
 
-// awaitRenewals waits until each program that has a lock has renewed it twice. The first may have been under way already. It returns
-// errLockLost if a program loses its lock instead.
-func (s *stage) awaitRenewals() (lost error) {
+// awaitRenewals waits until each program that has a lock has renewed it twice. The first may have been under way already.
+func (s *stage) awaitRenewals() {
 	s.t.Helper()
 	last := map[program]client.LockInfo{}
 	renewals := map[program]int{}
 	s.awaitAll("the renewal of the locks", func(s *stage, p program) error {
 		r := s.report(p)
-		if !r.HasLock || lost != nil {
+		if !r.HasLock {
 			return nil
 		}
 		if !r.Held {
-			lost = fmt.Errorf("%s: %w", p.name(), errLockLost)
-			return nil
+			s.t.Fatalf("%s has lost its lock, want it kept", p.name())
 		}
 
 		lock, err := s.observer.GetLock(s.t.Context(), p.name())
@@ -315,5 +313,4 @@ func (s *stage) awaitRenewals() (lost error) {
 		}
 		return nil
 	})
-	return lost
 }

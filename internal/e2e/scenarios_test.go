@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
 	"syscall"
 	"testing"
@@ -91,33 +90,19 @@ var scenarios = []scenario{
 	},
 }
 
-// errLockLost is the only failure that a busy machine can cause by itself, because a lock expires on the real clock.
-var errLockLost = errors.New("the lock was lost")
-
-// lockTries is how often a program must lose its lock to fail a scenario. A client that fails over too slowly loses it every time.
-const lockTries = 3
-
 func TestClientScenarios(t *testing.T) {
 	for _, c := range scenarios {
 		t.Run(c.name, func(t *testing.T) {
 			inSite(t, func(s *site) {
 				s.addUplink()
-				for range lockTries {
-					var err error
-					t.Run("try", func(t *testing.T) { err = c.play(newStage(t, s, c)) })
-					if err == nil {
-						return
-					}
-					t.Log(err)
-				}
-				t.Errorf("a lock was lost in each of %d tries, want it kept", lockTries)
+				c.play(newStage(t, s, c))
 			})
 		})
 	}
 }
 
-// play runs the scenario. It returns errLockLost, and ends the test at any other failure.
-func (c scenario) play(s *stage) error {
+// play runs the scenario, and ends the test at the first failure.
+func (c scenario) play(s *stage) {
 	// The first change leaves idle connections to node 0, as a program that has run for a while has.
 	const firstNews = 1
 	s.publish(firstNews)
@@ -135,9 +120,7 @@ func (c scenario) play(s *stage) error {
 		s.awaitAll("the effect of the failure", c.noticed)
 		c.repair(s)
 	} else {
-		if err := s.awaitRenewals(); err != nil {
-			return err
-		}
+		s.awaitRenewals()
 		s.beginChanges(size)
 	}
 
@@ -145,10 +128,9 @@ func (c scenario) play(s *stage) error {
 	s.awaitAll("the news after the failure", seesNews(size))
 	s.awaitAll("the change after the failure", hasChanged(2))
 
-	if c.repair != nil {
-		return nil
+	if c.repair == nil {
+		s.awaitRenewals()
 	}
-	return s.awaitRenewals()
 }
 
 // seesNews is the condition that all watches of a program are fresh, and have delivered the text of this size.
