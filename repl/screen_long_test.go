@@ -61,30 +61,48 @@ func (f *fragmentedCluster) measure() {
 	f.max = max(f.max, m.HeapAlloc)
 }
 
-// lineCounter counts the lines that are written to it.
-type lineCounter int
+// rowCounter counts the rows of the table that is written to it, and keeps only the other lines: the header and the notes.
+type rowCounter struct {
+	rows       int
+	otherLines bytes.Buffer
+	unfinished []byte
+}
 
-func (c *lineCounter) Write(p []byte) (int, error) {
-	*c += lineCounter(bytes.Count(p, []byte("\n")))
+func (c *rowCounter) Write(p []byte) (int, error) {
+	text := append(c.unfinished, p...)
+	c.unfinished = nil
+	for line := range bytes.Lines(text) {
+		switch {
+		case !bytes.HasSuffix(line, []byte("\n")):
+			c.unfinished = line
+		case bytes.HasPrefix(line, []byte("0x")):
+			c.rows++
+		default:
+			c.otherLines.Write(line)
+		}
+	}
 	return len(p), nil
 }
 
 // REPL6.
 func TestTerminalTableOfAMillionAllocations(t *testing.T) {
 	cluster := &fragmentedCluster{Cluster: stub.New()}
-	var lines lineCounter
+	var screen rowCounter
 	var said bytes.Buffer
-	o, err := Options{Heap: cluster, Out: &lines, Err: &said}.WithDefaults()
+	o, err := Options{Heap: cluster, Out: &screen, Err: &said}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newShell(o, newConsole(&lines, &said, nil, nil))
+	s := newShell(o, newConsole(&screen, &said, nil, nil))
 	s.Console.outIsTerminal = true
 	s.Console.Width = func() int { return 80 }
 	s.runLine(t.Context(), "t")
 
-	if want := lineCounter(1 + 2*fragments); s.failed || lines != want || !strings.Contains(said.String(), "1000000 holes") {
-		t.Errorf("`t` prints %d lines, want %d with a million holes; it says: %s", lines, want, &said)
+	if s.failed || screen.rows != 2*fragments {
+		t.Errorf("`t` prints %d rows, want %d; it says: %s", screen.rows, 2*fragments, &said)
+	}
+	if notes := screen.otherLines.String(); !strings.Contains(notes, "1000000 holes") {
+		t.Errorf("`t` prints %q around its rows, want a total with a million holes", notes)
 	}
 	if grown := cluster.max - cluster.first; grown > 4<<20 {
 		t.Errorf("the shell's memory grows by %d bytes while it lists, want at most 4 MiB", grown)
