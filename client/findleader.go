@@ -50,7 +50,7 @@ func (q *leaderQuestion) Done(_ uint64, reply *message.Message, err error) {
 	q.answer <- callResult{reply, err}
 }
 
-// mustFindLeader reports whether a node must be asked who leads, before it gets the request.
+// mustFindLeader reports whether the client must look up the leader before it sends the request to node to.
 func (r *request) mustFindLeader(to message.NodeID) bool {
 	if len(r.m.Data) <= largeRequest {
 		return false
