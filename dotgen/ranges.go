@@ -255,7 +255,8 @@ func (d *heapDrawing) node(s *section, b *rangeBox, x int) {
 	}
 
 	const format = `id="%s",label=%s,fontsize=%d,fillcolor="%s",%s`
-	attributes := fmt.Sprintf(format, d.ids.id(b.label.id()), quote(b.text...), d.style.font, tint(s.boxFill(b), boxOpacity), look)
+	fill := tint(s.boxFill(b), boxOpacity)
+	attributes := fmt.Sprintf(format, d.ids.id(b.label.id()), quote(b.text...), d.style.font, fill, look)
 	d.add(x, b.width-grid, attributes)
 }
 
@@ -271,7 +272,8 @@ func (d *heapDrawing) cell(t *table, s *section, b *rangeBox) {
 	for i, line := range b.text {
 		lines[i] = plain(line)
 	}
+	fill := tint(s.boxFill(b), boxOpacity)
 	attributes := fmt.Sprintf(`id="%s" TITLE="%s: %s" HREF="#" BGCOLOR="%s" WIDTH="%d" HEIGHT="%d" %s`,
-		b.label.id(), b.label.address, hint(b.label.summary()), tint(s.boxFill(b), boxOpacity), b.width, d.boxHeight, border)
+		b.label.id(), b.label.address, hint(b.label.summary()), fill, b.width, d.boxHeight, border)
 	t.cell(attributes, strings.Join(lines, "<BR/>"))
 }

@@ -20,7 +20,8 @@ type evidence struct {
 func (ev evidence) judge(c Campaign) Failure {
 	candidate := name(c.Candidate)
 	inPreVote := len(c.Votes) == 0
-	lostToRival := slices.ContainsFunc(ev.tenures, func(t message.Tenure) bool { return t.Company == c.Company && t.Term == c.Term })
+	inSameTerm := func(t message.Tenure) bool { return t.Company == c.Company && t.Term == c.Term }
+	lostToRival := slices.ContainsFunc(ev.tenures, inSameTerm)
 
 	f := Failure{Campaign: c}
 	switch {
@@ -51,7 +52,8 @@ func (ev evidence) candidateKnows(c Campaign) bool {
 		return false
 	}
 
-	next := slices.IndexFunc(ev.tenures, func(t message.Tenure) bool { return t.Company == c.Company && t.Term > c.Term })
+	inLaterTerm := func(t message.Tenure) bool { return t.Company == c.Company && t.Term > c.Term }
+	next := slices.IndexFunc(ev.tenures, inLaterTerm)
 	return !slices.ContainsFunc(ev.events, func(e message.LauncherEvent) bool {
 		died := e.What == message.NodeKilled || e.What == message.NodeDied
 		beforeNextLeader := next < 0 || e.AtMS < ev.tenures[next].FromMS

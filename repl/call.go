@@ -37,7 +37,8 @@ func (s *Shell) resolveName(c *Call, name string) (message.Addr, error) {
 	defer cancel()
 	a, err := s.Heap.Named(ctx, name)
 	code := message.CodeOf(err)
-	if outage := code == message.Unavailable || code == message.Timeout; outage && s.ForPeople() && c.effect() == NoChange {
+	outage := code == message.Unavailable || code == message.Timeout
+	if outage && s.ForPeople() && c.effect() == NoChange {
 		return a, multistep.Interrupted(err, "nothing was read") // the client cannot know that no change was to follow
 	}
 	if code != message.NotAllocated {

@@ -181,7 +181,9 @@ func (f *drillFlags) setClusterDefaults() {
 // their data anyway. A user's program would otherwise keep its data in one company, which most faults would miss.
 func spreadAllData(cfg *launcher.Config) {
 	if cfg.Data == "" && cfg.Companies == 0 {
-		cfg.Companies = ring.Companies(cmp.Or(cfg.Nodes, launcher.DefaultNodes), cmp.Or(cfg.Memory, launcher.DefaultMemory))
+		nodes := cmp.Or(cfg.Nodes, launcher.DefaultNodes)
+		memory := cmp.Or(cfg.Memory, launcher.DefaultMemory)
+		cfg.Companies = ring.Companies(nodes, memory)
 	}
 }
 

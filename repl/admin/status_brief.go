@@ -28,7 +28,8 @@ func writeAllSettings(b *strings.Builder, r health.Report) { writeSettings(b, r,
 // toleranceText says how many more failures the cluster tolerates. A held company counts as unavailable, which would make that
 // none, so it describes that company's majority instead.
 func toleranceText(r health.Report) string {
-	unavailable := slices.DeleteFunc(slices.Clone(r.Companies), func(c health.Company) bool { return c.State != health.Unavailable })
+	serves := func(c health.Company) bool { return c.State != health.Unavailable }
+	unavailable := slices.DeleteFunc(slices.Clone(r.Companies), serves)
 	if len(unavailable) != 1 || unavailable[0].Why != health.Held {
 		return r.Cluster.ToleranceText()
 	}
@@ -118,7 +119,8 @@ type nodeCondition struct {
 }
 
 func writeNodeGroups(b *strings.Builder, r health.Report) {
-	for condition, nodes := range format.GroupBy(r.Nodes, func(n health.Node) nodeCondition { return conditionOf(n, r) }) {
+	byCondition := func(n health.Node) nodeCondition { return conditionOf(n, r) }
+	for condition, nodes := range format.GroupBy(r.Nodes, byCondition) {
 		if condition.text == "" {
 			continue
 		}

@@ -105,7 +105,8 @@ func (x table) malformed() bool {
 	validTypes := 1 <= x.TypeCount && x.TypeCount <= message.MaxTableTypes
 	t := message.Table{Key: x.Key, Companies: x.Companies}
 	validSlots := x.Slots == nil || len(x.Slots) == t.SlotCount()
-	return !validID || !validTypes || !validSlots || x.Companies < 2 || !isPlain(&t)
+	validLayout := validSlots && x.Companies >= 2 && isPlain(&t)
+	return !validID || !validTypes || !validLayout
 }
 
 // Current reports whether a new request would mean the same with b as with a basis that is issued from d. The slot maps may
@@ -145,7 +146,8 @@ func (b *Basis) Resolve(d *message.Directory) (tables []message.Table, ok bool) 
 
 // rewind returns the existing table t with the types and the slot map of x, if t can have had those (BASIS3).
 func (x table) rewind(t message.Table) (_ message.Table, ok bool) {
-	sameTable := isPlain(&t) && t.Name == x.Name && t.ID == x.ID && t.Key == x.Key && t.Companies == x.Companies
+	sameLayout := isPlain(&t) && t.Key == x.Key && t.Companies == x.Companies
+	sameTable := t.Name == x.Name && t.ID == x.ID && sameLayout
 	hadType := x.TypeCount <= len(t.Types) && string(t.Types[x.TypeCount-1]) == x.Type
 	// A company notices a wrong slot map only if requests state the key's base company, which they do once Moves is positive.
 	hadSlots := x.Slots == nil || (t.Moves > 0 && x.within(t.Reach()))

@@ -105,6 +105,8 @@ func (g Grouping) machinesOf(d *message.Directory, c *message.Company) []machine
 		machines = append(machines, m)
 	}
 
-	slices.SortFunc(machines, func(a, b machine) int { return cmp.Or(cmp.Compare(a.host, b.host), cmp.Compare(a.node, b.node)) })
+	slices.SortFunc(machines, func(a, b machine) int {
+		return cmp.Or(cmp.Compare(a.host, b.host), cmp.Compare(a.node, b.node))
+	})
 	return machines
 }

@@ -41,7 +41,8 @@ func segmentsOf(ranges []Range) []message.Segment {
 	for i := range ranges {
 		r := &ranges[i]
 		if i > 0 && r.Address > ranges[i-1].End() {
-			all = append(all, message.Segment{Length: uint64(r.Address - ranges[i-1].End()), Kind: message.SegmentUnknown})
+			gap := uint64(r.Address - ranges[i-1].End())
+			all = append(all, message.Segment{Length: gap, Kind: message.SegmentUnknown})
 		}
 
 		elsewhere := r.storedElsewhere()

@@ -39,7 +39,8 @@ func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
 	}
 
 	company := t.mostEventful(preferred)
-	lines := t.mainLines(company, func(lines []*Line) bool { return fits(table(lines, []message.CompanyID{company}, width)) })
+	fitAsTable := func(lines []*Line) bool { return fits(table(lines, []message.CompanyID{company}, width)) }
+	lines := t.mainLines(company, fitAsTable)
 	if text := table(lines, []message.CompanyID{company}, width); fits(text) {
 		return text
 	}

@@ -24,7 +24,8 @@ func MeasurePython(ctx context.Context, cfg Config) (microseconds float64, err e
 
 	command := []string{
 		"python3", "-c", pythonScript, cfg.API.name,
-		strconv.Itoa(cfg.Keys), strconv.Itoa(cfg.Size), fmt.Sprint(cfg.Warmup.Seconds()), fmt.Sprint(cfg.Length.Seconds()),
+		strconv.Itoa(cfg.Keys), strconv.Itoa(cfg.Size),
+		fmt.Sprint(cfg.Warmup.Seconds()), fmt.Sprint(cfg.Length.Seconds()),
 	}
 	err = cfg.withKeys(ctx, func() error {
 		out, err := peer.Output(ctx, peer.Command(ctx, append(command, cfg.Addresses...)...), "")

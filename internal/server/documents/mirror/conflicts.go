@@ -63,7 +63,8 @@ func RecordConflict(ctx context.Context, heap *client.Heap, name string, loss *c
 	// One edit removes the oldest records and appends the new one, so nothing is removed if the new one is refused.
 	e := &client.DocumentEdit{}
 	for _, old := range displacedRecords(d.Entries, entry) {
-		e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: old.ID}})
+		removal := client.DocumentChange{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: old.ID}}
+		e.Changes = append(e.Changes, removal)
 	}
 	e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentInsert, Index: document.End, Entry: entry})
 	_, err = heap.EditDocument(ctx, name, e, client.AnyVersion)
