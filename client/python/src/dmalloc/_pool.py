@@ -118,8 +118,8 @@ class Pool:
         nodes = [node for node in self.given + self.candidates if node != suspect]
         random.SystemRandom().shuffle(nodes)
         del nodes[_MAX_PROBES:]
-        # The only address may be that of a load balancer. New connections to it may reach other nodes, so probe it several
-        # times. A successful probe provides one connection, which only one thread can use.
+        # The only address may be that of a load balancer. New connections to it may reach other nodes, so probe it
+        # several times. A successful probe provides one connection, which only one thread can use.
         alone = self.endpoints == [suspect]
         if alone:
             nodes += [suspect] * _BALANCER_PROBES
