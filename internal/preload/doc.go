@@ -66,6 +66,8 @@
 //
 //	trap        the program's system calls: what a handler gets (a header only)
 //	thread      the IDs and the end of the program's threads
+//	machines    the ranks' processors
+//	placement   the rank of a new thread
 //	clone       creating threads
 //	clocks      time
 //	futexes     waiting and waking
@@ -75,7 +77,6 @@
 //	mappings    the table of the program's mappings
 //	mmap        mmap and related calls
 //	allocation  malloc and its variants
-//	machines    the ranks' processors
 //	report      the line about time spent waiting for pages
 //	calls       the table of system calls
 //	filter      the seccomp filter and the handler of SIGSYS

@@ -11,6 +11,7 @@
 #include "filter.h"
 #include "image.h"
 #include "machines.h"
+#include "placement.h"
 #include "rpc.h"
 #include "signals.h"
 #include "survey.h"
@@ -63,6 +64,7 @@ static _Noreturn void dispatch_on_rank_0(void) {
 		rpc_dispatch(0);
 	}
 	machines_compare();
+	placement_start();
 	store_and_wake(&first_thread_state, RELEASED);
 
 	for (;;) {

@@ -6,6 +6,7 @@
  *     the new thread                begin_thread   replies with its ID, and continues with the creator's registers
  */
 #include "clone.h"
+#include "placement.h"
 #include "rpc.h"
 #include "thread.h"
 #include "worker.h"
@@ -20,10 +21,6 @@
 enum { ARG_FLAGS, ARG_STACK, ARG_PARENT_TID, ARG_CHILD_TID, ARG_TLS };
 
 enum { RED_ZONE = 128 }; /* the bytes below a stack pointer that the ABI leaves to its function */
-
-static SHARED struct {
-	PAGED _Atomic unsigned count;
-} created;
 
 /* What a thread inherits from its creator, and would otherwise get from the rank's dispatcher. */
 struct attributes {
@@ -96,12 +93,6 @@ static long create_thread(struct rpc *call) {
 	return result < 0 ? result : RPC_LATER;
 }
 
-/* choose_rank places the threads on the ranks in turn, starting with rank 1. */
-static int choose_rank(void) {
-	unsigned number = atomic_fetch_add(&created.count, 1) + 1;
-	return (int)(number % (unsigned)ranks);
-}
-
 long on_fork(struct trap *t) {
 	(void)t;
 	refuse("it starts another process (fork, system, popen or posix_spawn); run only the threaded program itself");
@@ -119,6 +110,6 @@ long on_clone(struct trap *t) {
 
 	struct attributes attributes = {0};
 	read_attributes(&attributes);
-	int to = choose_rank();
+	int to = place_thread();
 	return CALL(to, create_thread, (long)t, (long)&attributes);
 }

@@ -149,6 +149,25 @@ static unsigned count_new_processors(const struct machine *machine) {
 	return count;
 }
 
+unsigned machine_processors(int of_rank) {
+	unsigned count = 0;
+	for (unsigned processor = 0; processor < CPU_SETSIZE; processor++) {
+		if (CPU_ISSET(processor, &machines.of[of_rank].processors)) {
+			count++;
+		}
+	}
+	return count ?: 1;
+}
+
+bool machines_overlap(void) {
+	for (int i = 0; i < ranks; i++) {
+		if (count_new_processors(&machines.of[i]) < machine_processors(i)) {
+			return true;
+		}
+	}
+	return false;
+}
+
 void machines_compare(void) {
 	unsigned total = 0;
 	for (int i = 0; i < ranks; i++) {

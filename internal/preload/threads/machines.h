@@ -13,4 +13,10 @@ void machine_check_library(void);
  * described their machines. */
 void machines_compare(void);
 
+/* machine_processors returns the number of processors that a rank may use, which is at least 1. */
+unsigned machine_processors(int of_rank);
+
+/* machines_overlap reports whether two ranks may use the same processor. */
+bool machines_overlap(void);
+
 handler on_sched_getaffinity;
