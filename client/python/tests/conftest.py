@@ -2,6 +2,7 @@ import os
 import random
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -58,6 +59,26 @@ def heap(request):
         return request.getfixturevalue("direct")
     request.getfixturevalue("proxy").lose_first_replies()
     return request.getfixturevalue("proxied")
+
+
+class Clock:
+    """A replacement of time.monotonic that a test can advance."""
+
+    def __init__(self):
+        self.real = time.monotonic
+        self.skipped = 0
+
+    def __call__(self):
+        return self.real() + self.skipped
+
+    def advance(self, seconds):
+        self.skipped += seconds
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    monkeypatch.setattr(time, "monotonic", Clock())
+    return time.monotonic
 
 
 @pytest.fixture

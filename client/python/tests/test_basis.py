@@ -3,6 +3,7 @@
 import pytest
 
 import dmalloc
+from dmalloc._transport import Response
 from harness import PATIENCE, Cluster
 from proxy import Proxy, refusal, reply
 
@@ -143,6 +144,28 @@ def test_an_outage_after_a_renewal_does_not_hide_the_doubt(proxy, name):
         proxy.intercept = lambda request: replies.pop() if replies else refusal(429, "busy")
         with pytest.raises(dmalloc.TooOld):
             table.increment("a")
+
+
+@pytest.mark.parametrize(
+    "first, later, kind",
+    [
+        (advise("outdated"), advise("outdated"), dmalloc.Timeout),
+        (advise("outdated"), refusal(429, "busy"), dmalloc.Busy),
+        (advise("renewed; max-age=9999"), advise("renewed; max-age=9999"), dmalloc.TooOld),
+    ],
+    ids=["outdated", "busy", "renewed"],
+)
+def test_one_timeout_covers_all_rounds(proxy, proxied, name, clock, monkeypatch, first, later, kind):
+    table = proxied.create_table(name, values="int")
+    replies, decode = iter([first]), Response.error
+
+    def decode_late(response):
+        clock.advance(0.6 * PATIENCE)  # so the second refusal arrives after the timeout
+        return decode(response)
+
+    monkeypatch.setattr(Response, "error", decode_late)
+    proxy.intercept = lambda request: next(replies, later) if request.key else None
+    assert len(bases(proxy, lambda: pytest.raises(kind, table.increment, "a"))) == 2
 
 
 def test_a_retry_does_not_reach_a_new_table_of_the_same_name(single):

@@ -5,12 +5,14 @@ Without one, a node must first store those in the directory, which costs a round
 
 from __future__ import annotations
 
+import functools
+import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from . import _clock
 from ._transport import INCONCLUSIVE, TRANSIENT, Key, Response, Transport
-from .errors import Closed, Error, OutcomeUnknown
+from .errors import Closed, Error, OutcomeUnknown, Timeout
 
 _HEADER = "idempotency-basis"
 _MAX_BASES = 1024
@@ -27,6 +29,7 @@ def request(
     body: bytes | memoryview = b"",
     *,
     key: Key | None = None,
+    wait: float = 0,
     **options: Any,
 ) -> Response:
     """Like `Transport.request`, for a change that uses these tables, on a route that accepts a basis."""
@@ -35,15 +38,18 @@ def request(
         basis, used = transport.bases.get(subject, ("none", 0.0))
         key.basis = basis if _clock.uptime() - used < _LIFETIME else "none"
 
-    response = _send(transport, key, lambda: transport.request(method, path, body, key=key, **options))
+    begin = time.monotonic()  # the timeout covers all rounds
+    send = functools.partial(transport.request, method, path, body, key=key, wait=wait, begin=begin, **options)
+    response = _send(transport, key, send, deadline=begin + wait + transport.timeout)
+
     if len(transport.bases) >= _MAX_BASES:
         transport.bases.clear()
     transport.bases[subject] = response.headers.get(_HEADER, key.basis), _clock.uptime()
     return response
 
 
-def _send(transport: Transport, key: Key, send: Callable[[], Response]) -> Response:
-    """Call `send`, and again if it has failed only because the basis of its key is out of date."""
+def _send(transport: Transport, key: Key, send: Callable[[], Response], deadline: float) -> Response:
+    """Call `send`, and again if it has failed only because the basis of its key is out of date, until `deadline`."""
     doubt: Error | None = None  # an error which says that an attempt with this key may have been applied
     for _ in range(_MAX_ROUNDS):
         asked = _clock.uptime()
@@ -58,6 +64,14 @@ def _send(transport: Transport, key: Key, send: Callable[[], Response]) -> Respo
             break
         transport.bases.clear()
         doubt = None if key.first_sent is None else doubt or failure
+
+        if time.monotonic() >= deadline:
+            if doubt is not None:
+                raise doubt
+            raise Timeout(
+                "the timeout expired while the client was catching up with a changed table or a restore; "
+                "nothing was changed; try again"
+            ) from failure
 
     settled = isinstance(failure, Closed) or failure.code not in TRANSIENT | INCONCLUSIVE
     raise failure if doubt is None or settled else doubt

@@ -198,6 +198,7 @@ class Transport:
         key: Key | None = None,
         only: Endpoint | None = None,
         wait: float = 0,
+        begin: float | None = None,
         slow: bool = False,
         long: bool = False,
         stream: bool = False,
@@ -213,6 +214,7 @@ class Transport:
         key:    lets a KEYED request continue an earlier one.
         only:   is the one node to try.
         wait:   how long the node may hold a long poll. It is added to the client's time limits, not to ?timeout=.
+        begin:  the `time.monotonic` from which the timeout counts, if the request continues a call.
         slow:   transfers a body of any size, so only silence ends an attempt. It sends no ?timeout=.
         long:   the node's work grows with the data, and ?timeout= limits each step. An attempt lasts while the node
                 answers health checks.
@@ -230,7 +232,7 @@ class Transport:
         if repeat is Repeat.KEYED and "Idempotency-Key" not in fields:  # the age of such a key is not known
             key = key or Key()
         node = only or self.pool.preferred
-        begin = time.monotonic()
+        begin = time.monotonic() if begin is None else begin
         deadline = begin + wait + self.timeout
         # A hung node must leave time for another one.
         limit = min(self.attempt_timeout, self.timeout / (1 if only else min(self.pool.size, 3)))
