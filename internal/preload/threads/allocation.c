@@ -45,8 +45,10 @@ static char *block_of(void *p) {
 		return p;
 	}
 
-	/* An ordinary block is either small, or follows the header of its run. */
-	const struct run *run = run_of(p);
+	/* An ordinary block is either small, or follows the header of its run, so it never begins a unit. There, run_of would read
+	 * the program's own page, which may be protected. */
+	bool begins_unit = (size_t)((char *)p - arena_of((uintptr_t)p)->base) % UNIT == 0;
+	const struct run *run = begins_unit ? NULL : run_of(p);
 	bool ordinary = run && (run->count > 0 || p == run + 1);
 	return ordinary ? p : ((char **)p)[-1];
 }
@@ -71,10 +73,45 @@ static void *allocate_aligned(size_t align, size_t size) {
 	return allocate(ROUND(size ?: 1, align));
 }
 
-static size_t usable_size(void *p) {
+static size_t usable_size(const char *call, void *p) {
 	char *block = block_of(p);
 	size_t offset = (size_t)((char *)p - block);
-	return shared_size("malloc_usable_size", block) - offset;
+	return shared_size(call, block) - offset;
+}
+
+/* unprotect undoes the program's mprotect on a block. Natively, the protection of a large block ends when free unmaps it. */
+static __attribute__((cold)) void unprotect(char *block) {
+	uintptr_t start = ROUND((uintptr_t)block, PAGE);
+	uintptr_t end = ROUND_DOWN((uintptr_t)block + shared_size("free", block), PAGE);
+	if (start >= end) {
+		return;
+	}
+
+	/* A signal handler of the program could need the lock too. */
+	uint64_t mask = swap_exact_mask(without_sigsys(ALL_SIGNALS));
+	lock_mappings();
+	unprotect_blocks((char *)start, end - start);
+	unlock_mappings();
+	set_exact_mask(mask);
+}
+
+static inline void release(void *p) {
+	char *block = block_of(p);
+	if (protects_blocks()) {
+		unprotect(block);
+	}
+	dm_free(block);
+}
+
+/* allocate_larger returns a block to replace one of old_size bytes. The size classes of small blocks leave spare space anyway. */
+static void *allocate_larger(size_t size, size_t old_size) {
+	for (size_t spare = spare_for(old_size); spare >= UNIT && old_size + spare > size; spare /= 2) {
+		void *p = dm_malloc(old_size + spare);
+		if (p) {
+			return p;
+		}
+	}
+	return allocate(size);
 }
 
 static void *resize(void *p, size_t size) {
@@ -82,19 +119,26 @@ static void *resize(void *p, size_t size) {
 		return allocate(size);
 	}
 	if (size == 0) {
-		dm_free(block_of(p));
+		release(p);
 		return NULL;
 	}
-	if (block_of(p) == p) {
-		return dm_realloc(p, size) ?: failed(size);
+
+	size_t old_size = usable_size("realloc", p);
+	bool fits = size <= old_size;
+	if (fits && size > old_size / 2) {
+		return p;
+	}
+	void *moved = fits ? dm_malloc(size) : allocate_larger(size, old_size);
+	if (!moved) {
+		return fits ? p : NULL;
 	}
 
-	/* The contents of an overaligned allocation do not begin at its block, so dm_realloc cannot move them. */
-	void *moved = allocate(size);
-	if (moved) {
-		memcpy(moved, p, least(size, usable_size(p)));
-		dm_free(block_of(p));
+	/* The copy includes pages that the program has made unreadable. */
+	if (protects_blocks()) {
+		unprotect(block_of(p));
 	}
+	memcpy(moved, p, least(size, old_size));
+	dm_free(block_of(p));
 	return moved;
 }
 
@@ -117,7 +161,7 @@ PUBLIC void *reallocarray(void *p, size_t count, size_t size) {
 
 PUBLIC void free(void *p) {
 	if (p) {
-		dm_free(block_of(p));
+		release(p);
 	}
 }
 
@@ -151,5 +195,5 @@ PUBLIC int posix_memalign(void **into, size_t align, size_t size) {
 }
 
 PUBLIC size_t malloc_usable_size(void *p) {
-	return p ? usable_size(p) : 0;
+	return p ? usable_size("malloc_usable_size", p) : 0;
 }

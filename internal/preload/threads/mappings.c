@@ -10,20 +10,28 @@ static SHARED struct {
 	size_t capacity;
 } table;
 
+SHARED struct block_protection block_protection;
+
 void refuse_allocation(size_t size, const char *what) {
 	size_t kib = ROUND(size, 1024) / 1024;
 	refuse("it needs another %zu KiB for %s: %s", kib, what, last_error());
 }
 
-char *new_pages(size_t size, const char *label) {
+/* try_new_pages is like new_pages, but returns NULL if the heap has no space. */
+static char *try_new_pages(size_t size, const char *label) {
 	struct run header = {.units = units_for(size)};
 	snprintf((char *)header.states, sizeof header.states, "%s", label);
 
 	struct run *run = run_alloc(&header, true);
-	if (!run) {
+	return run ? (char *)(run + 1) : NULL;
+}
+
+char *new_pages(size_t size, const char *label) {
+	char *start = try_new_pages(size, label);
+	if (!start) {
 		refuse_allocation(size, label);
 	}
-	return (char *)(run + 1);
+	return start;
 }
 
 void lock_mappings(void) {
@@ -65,17 +73,45 @@ static void insert(size_t i, struct mapping mapping) {
 	table.all[i] = mapping;
 }
 
+static void remove_range(struct range range) {
+	size_t following = (size_t)(table.all + table.count - range.end);
+	memmove(range.first, range.end, following * sizeof *table.all);
+	table.count -= (size_t)(range.end - range.first);
+}
+
 void note_mapping(char *start, char *end, int prot, bool file) {
 	struct mapping mapping = {.start = start, .end = end, .prot = prot, .file = file};
 	insert(search(start), mapping);
 }
 
-char *add_mapping(size_t size, const char *label) {
-	char *start = new_pages(size, label);
+char *add_mapping(size_t size, size_t spare, const char *label) {
+	char *start = NULL;
+	while (!start && spare >= PAGE) {
+		spare = ROUND_DOWN(spare, PAGE);
+		start = try_new_pages(size + spare, label);
+		if (!start) {
+			spare /= 2;
+		}
+	}
+	if (!start) {
+		spare = 0;
+		start = new_pages(size, label);
+	}
+
+	/* Small blocks share their pages, so free may have left their protection in place. */
 	struct run *run = (struct run *)start - 1;
+	if (protects_blocks()) {
+		unprotect_blocks((char *)run, run->units * UNIT);
+	}
 
 	struct mapping mapping = {.start = start, .end = start + size, .run = run, .prot = READ_WRITE};
 	insert(search(start), mapping);
+	if (spare > 0) {
+		mapping.start = start + size;
+		mapping.end = start + size + spare;
+		mapping.unmapped = true;
+		insert(search(mapping.start), mapping);
+	}
 	return start;
 }
 
@@ -104,7 +140,27 @@ struct range range_of(char *start, size_t size) {
 	return (struct range){.first = table.all + first, .end = table.all + end, .whole = covered == size};
 }
 
-long protect_everywhere(char *start, size_t size, int prot) {
+static bool can_merge(const struct mapping *a, const struct mapping *b) {
+	bool adjacent = a->end == b->start && a->run == b->run;
+	bool same_source = a->file == b->file && a->shared == b->shared && a->from_malloc == b->from_malloc;
+	bool same_state = a->prot == b->prot && a->unmapped == b->unmapped;
+	return adjacent && same_source && same_state;
+}
+
+void merge_mappings(char *start, size_t size) {
+	size_t i = greatest(search(start), 1);
+	while (i < table.count && table.all[i].start <= start + size) {
+		struct mapping *m = &table.all[i];
+		if (can_merge(m - 1, m)) {
+			m[-1].end = m->end;
+			remove_range((struct range){.first = m, .end = m + 1});
+		} else {
+			i++;
+		}
+	}
+}
+
+static long protect_everywhere(char *start, size_t size, int prot) {
 	long error = raw(SYS_mprotect, start, size, prot);
 	if (error) {
 		return error;
@@ -138,6 +194,34 @@ long protect(struct range range, int prot) {
 	return 0;
 }
 
+long protect_blocks(char *start, size_t size, int prot) {
+	long error = protect_everywhere(start, size, prot);
+	if (error) {
+		return error;
+	}
+
+	remove_range(range_of(start, size));
+	if (prot != READ_WRITE) {
+		struct mapping mapping = {.start = start, .end = start + size, .prot = prot, .from_malloc = true};
+		insert(search(start), mapping);
+		if (!block_protection.used) { /* a store would take the page from all other ranks */
+			block_protection.used = true;
+		}
+	}
+	return 0;
+}
+
+void unprotect_blocks(char *start, size_t size) {
+	struct range range = range_of(start, size);
+	if (range.first == range.end) {
+		return;
+	}
+	if (protect_blocks(start, size, READ_WRITE) != 0) {
+		refuse("rank %d cannot change the protection of the memory at %p; raise vm.max_map_count on its host", rank,
+		       (void *)start);
+	}
+}
+
 /* free_if_unmapped frees the run of a mapping if the program has unmapped all of it. It returns the index of the next mapping
  * that is not in this run. */
 static size_t free_if_unmapped(size_t i) {
@@ -161,8 +245,7 @@ static size_t free_if_unmapped(size_t i) {
 	struct range range = {.first = table.all + first, .end = table.all + end, .whole = true};
 	protect(range, READ_WRITE);
 
-	memmove(table.all + first, table.all + end, (table.count - end) * sizeof *table.all);
-	table.count -= end - first;
+	remove_range(range);
 	run_free(run);
 	return first;
 }

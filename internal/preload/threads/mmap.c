@@ -10,7 +10,10 @@ enum {
 	LAST_ADVICE = 25, /* MADV_COLLAPSE */
 };
 
-enum { NEAR_STACK = 64 << 10 }; /* a range that ends within this distance below the stack pointer counts as unused stack */
+enum {
+	NEAR_STACK = 64 << 10, /* an ending thread discards its stack up to less than this distance below the stack pointer */
+	CANCEL_SIGNAL = 32,    /* glibc's signal for pthread_cancel, which its functions do not let a program block */
+};
 
 /* A change does the work of a call whose first two arguments are an address and a size. It runs under the lock
  * of the mappings. */
@@ -30,14 +33,17 @@ static long run_locked(const struct trap *t, change *function) {
 
 	lock_mappings();
 	long result = function(start, ROUND(size, PAGE), t);
+	merge_mappings(start, ROUND(size, PAGE));
 	unlock_mappings();
 	return result;
 }
 
-/* is_from_malloc reports whether pages are in the heap but not in the table, as those of a block from malloc are. */
+/* is_from_malloc reports whether pages are in the heap, but in no mapping of mmap. */
 static bool is_from_malloc(struct range range, const char *start, size_t size) {
-	if (range.first != range.end) {
-		return false;
+	for (const struct mapping *m = range.first; m < range.end; m++) {
+		if (!m->from_malloc) {
+			return false;
+		}
 	}
 
 	struct arena *arena = arena_of((uintptr_t)start);
@@ -133,10 +139,10 @@ static long map(char *start, size_t size, int prot, int flags, int fd, long offs
 	bool fixed = flags & MAP_FIXED;
 
 	if (!fixed) {
-		start = add_mapping(size, label_for(flags));
+		start = add_mapping(size, 0, label_for(flags));
 	}
 	struct range range = range_of(start, size);
-	if (!range.whole) {
+	if (!range.whole || range.first->from_malloc) {
 		refuse("it maps memory at an address of its own choice (MAP_FIXED at %p)", (void *)start);
 	}
 
@@ -149,6 +155,7 @@ static long map(char *start, size_t size, int prot, int flags, int fd, long offs
 			clear(m);
 		}
 		m->file = file;
+		m->shared = (flags & MAP_TYPE) != MAP_PRIVATE;
 		m->unmapped = false;
 	}
 	if (file) {
@@ -219,27 +226,44 @@ static long mprotect_locked(char *start, size_t size, const struct trap *t) {
 	}
 
 	struct range range = range_of(start, size);
-	if (range.whole) {
-		return protect(range, prot);
+	if (size > 0 && is_from_malloc(range, start, size)) {
+		return protect_blocks(start, size, prot);
 	}
-	if (is_from_malloc(range, start, size)) {
-		return protect_everywhere(start, size, prot);
-	}
-	return -ENOMEM;
+	return range.whole ? protect(range, prot) : -ENOMEM;
 }
 
 long on_mprotect(struct trap *t) {
 	return run_locked(t, mprotect_locked);
 }
 
-/* grow_by_copying replaces anonymous pages with a larger mapping, and returns its address. */
-static long grow_by_copying(struct range range, char *start, size_t size, size_t new_size) {
-	int prot = range.first->prot;
-	protect(range, prot | PROT_READ);
+/* grow_in_place extends an anonymous mapping over the unmapped pages that follow it in its run, if there are enough. */
+static bool grow_in_place(struct mapping last, size_t added) {
+	struct range range = range_of(last.end, added);
+	if (!range.whole || !last.run) {
+		return false;
+	}
+	for (const struct mapping *m = range.first; m < range.end; m++) {
+		if (!m->unmapped || m->run != last.run) {
+			return false;
+		}
+	}
 
-	char *moved = (char *)map(NULL, new_size, READ_WRITE, MAP_ANONYMOUS, -1, 0);
+	int flags = MAP_FIXED | MAP_ANONYMOUS | (last.shared ? MAP_SHARED : MAP_PRIVATE);
+	return map(last.end, added, last.prot, flags, -1, 0) == (long)last.end;
+}
+
+/* grow_by_copying replaces anonymous pages with a larger mapping, and returns its address. */
+static long grow_by_copying(char *start, size_t size, size_t new_size) {
+	struct range range = range_of(start, size);
+	struct mapping old = *range.first;
+	protect(range, old.prot | PROT_READ);
+
+	size_t spare = greatest(size + spare_for(size), new_size) - new_size;
+	char *moved = add_mapping(new_size, spare, label_for(MAP_ANONYMOUS));
 	memcpy(moved, start, size);
-	protect(range_of(moved, new_size), prot);
+	range = range_of(moved, new_size);
+	range.first->shared = old.shared;
+	protect(range, old.prot);
 
 	unmap(start, size);
 	return (long)moved;
@@ -250,7 +274,7 @@ static long mremap_locked(char *start, size_t size, const struct trap *t) {
 	long flags = t->args[3];
 
 	struct range range = range_of(start, size);
-	if (!range.whole) {
+	if (!range.whole || (size > 0 && range.first->from_malloc)) {
 		return -EFAULT;
 	}
 	if (size == 0 || new_size == 0) {
@@ -265,30 +289,53 @@ static long mremap_locked(char *start, size_t size, const struct trap *t) {
 		return (long)start;
 	}
 
-	/* A mapping never grows in place. */
-	if (!(flags & MREMAP_MAYMOVE) || new_size >= IMPOSSIBLE) {
+	if (new_size >= IMPOSSIBLE) {
 		return -ENOMEM;
 	}
-	if (range.first->file) {
+	struct mapping last = range.end[-1];
+	if (!last.file && grow_in_place(last, new_size - size)) {
+		return (long)start;
+	}
+
+	if (!(flags & MREMAP_MAYMOVE)) {
+		return -ENOMEM;
+	}
+	if (last.file) {
 		refuse("it enlarges the mapping of a file with mremap");
 	}
-	return grow_by_copying(range, start, size, new_size);
+	return grow_by_copying(start, size, new_size);
 }
 
 long on_mremap(struct trap *t) {
 	return run_locked(t, mremap_locked);
 }
 
-/* After MADV_DONTNEED, anonymous pages read as zeros, and those of a file read as the file. */
+/* clear_blocks fills pages from malloc with zeros. The range has those of them that are protected. */
+static void clear_blocks(struct range range, char *start, size_t size) {
+	char *next = start;
+	for (const struct mapping *m = range.first; m < range.end; m++) {
+		clear(&(struct mapping){.start = next, .end = m->start, .prot = READ_WRITE});
+		clear(m);
+		next = m->end;
+	}
+	clear(&(struct mapping){.start = next, .end = start + size, .prot = READ_WRITE});
+}
+
+/* After MADV_DONTNEED, private anonymous pages read as zeros, and those of a file read as the file. Only MADV_REMOVE changes
+ * shared pages. */
 static long discard_locked(char *start, size_t size, const struct trap *t) {
-	(void)t;
+	int advice = (int)t->args[2];
+
 	struct range range = range_of(start, size);
 	if (is_from_malloc(range, start, size)) {
-		memset(start, 0, size);
+		clear_blocks(range, start, size);
 		return 0;
 	}
 
 	for (struct mapping *m = range.first; m < range.end; m++) {
+		if (m->shared && advice != MADV_REMOVE) {
+			continue;
+		}
 		if (!m->file) {
 			clear(m);
 		} else if (m->prot & PROT_WRITE) {
@@ -310,10 +357,12 @@ long on_madvise(struct trap *t) {
 		return known ? 0 : -EINVAL;
 	}
 
-	/* When a thread ends, glibc discards the unused part of its stack. Nobody will read that, so clearing it would be wasted. */
+	/* When a thread ends, glibc blocks even its own signals, and discards the unused part of the stack. Nobody will read that, so
+	 * clearing it would be wasted. */
 	uintptr_t stack_pointer = (uintptr_t)t->context->uc_mcontext.gregs[REG_RSP];
 	bool ends_just_below_stack = stack_pointer - (start + size) < NEAR_STACK;
-	if (ends_just_below_stack) {
+	bool thread_is_ending = *t->mask & BIT(CANCEL_SIGNAL);
+	if (ends_just_below_stack && thread_is_ending) {
 		return 0;
 	}
 	return run_locked(t, discard_locked);
