@@ -58,6 +58,9 @@ func TestJobsOfTwoRanks(t *testing.T) {
 	if faults, err := strconv.Atoi(start("arrays").succeeds()); err != nil || faults > 512 {
 		t.Errorf("two arrays of 2,048 pages took %d faults: %v", faults, err)
 	}
+	if faults, err := strconv.Atoi(start("update").succeeds()); err != nil || faults >= 512 {
+		t.Errorf("four arrays of 1,024 pages, one updated in place, took %d faults, want fewer than 512: %v", faults, err)
+	}
 	for _, barrier := range []string{"dm_barrier", "pthread_barrier"} {
 		j := start(barrier)
 		h.until("the message", func() bool { return strings.Contains(j.said(), "but rank 0 has exited") })

@@ -87,6 +87,11 @@ func (t *Tracker) Miss(page, maxWindow int) Plan {
 	return p
 }
 
+// IsTrigger reports whether page is the trigger of a scan that the tracker still follows.
+func (t *Tracker) IsTrigger(page int) bool {
+	return slices.ContainsFunc(t.scans, func(s scan) bool { return s.trigger == page && t.strays <= s.expires })
+}
+
 // continued removes and returns the scan that a fault continues (READAHEAD1).
 func (t *Tracker) continued(page int) (scan, bool) {
 	t.scans = slices.DeleteFunc(t.scans, func(s scan) bool { return t.strays > s.expires })

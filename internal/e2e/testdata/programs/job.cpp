@@ -60,6 +60,16 @@ static std::string scan_two_arrays() {
 	return std::to_string(faults() - before);
 }
 
+// Each step reads a word of the first array before it writes that word.
+static std::string update_in_place() {
+	volatile long *a = filled();
+	const size_t quarter = WORDS / 4;
+	long before = faults();
+	for (size_t i = 0; i < quarter && !first; i++)
+		a[i] = a[i] + a[quarter + i] + a[2 * quarter + i] + a[3 * quarter + i];
+	return std::to_string(faults() - before);
+}
+
 // The ranks change their heap until rank 0's input ends.
 static std::string work() {
 	long *a = filled(), steps = 0;
@@ -130,6 +140,8 @@ static std::string run(const std::string &what) {
 		return from_first(new (dm_malloc(sizeof(Animal))) Animal)->sound();
 	if (what == "dm_barrier" || what == "pthread_barrier")
 		return skip_barrier(what == "pthread_barrier");
+	if (what == "update")
+		return update_in_place();
 	return (what == "arrays" ? scan_two_arrays : what == "latch" ? wait_at_latch : what == "robust" ? recover_mutexes : what == "files" ? use_files : work)();
 }
 

@@ -61,7 +61,6 @@ type claim struct {
 	unroute func()  // stops the delivery of its faults; nil until the program has mapped the memory
 
 	reads, writes readahead.Tracker     // detect sequential scans
-	nextWrite     int                   // the trigger of the last prefetch (see readAhead) if that was for writing; otherwise 0
 	waited        map[int]time.Duration // the time spent in faults, for each part of the memory of ctlsock.WaitUnit bytes
 }
 
@@ -236,9 +235,10 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		return // a signal interrupted the thread, or another thread waits for the same page
 	}
 
-	// The trigger is the page that readAhead has left out of its last prefetch. If that prefetch was for writing, the program will
-	// probably write this page too, even if it reads it first. Ask for write access at once, which saves a second transfer.
-	if page > 0 && page == c.nextWrite {
+	// A trigger is a page that readAhead has left out of a prefetch. If that prefetch was for writing, the program will probably
+	// write this page too, even if it reads it first. Counting the fault as a read would prefetch the next pages read-only, and
+	// each of them would fault again at its first write.
+	if c.writes.IsTrigger(page) {
 		f.Write = true
 	}
 	if len(m.links) == 0 { // no other node uses the memory
@@ -318,10 +318,6 @@ func (m *memory) readAhead(c *claim, page int, write bool) {
 	p := scans.Miss(page, window)
 	if p.Count > 0 {
 		m.scanner = c // allowPrefetched maps the pages for this claim
-		c.nextWrite = 0
-		if write {
-			c.nextWrite = p.Trigger
-		}
 	}
 
 	// Request the planned pages except for the trigger. Adjacent pages are requested as two ranges, one on each side of it.
