@@ -21,7 +21,8 @@ enum {
 	PROBE_OWNER,
 	PROBE_FLOCK,
 	NEW_ARENA,
-	WAITED
+	WAITED,
+	MAILBOX
 };
 enum { SET_SIZE, SET_MINIMUM_SIZE, SET_MODE, SET_OWNER }; /* what CHANGE_FILE changes */
 enum { READ_ONLY = 128, LATER = 256, DEFERRED = 512 };    /* more flags */

@@ -65,6 +65,7 @@ const (
 	ProbeFlock             // …, 1 for an exclusive lock. Returns 1 if another node may have a conflicting flock
 	NewArena               // the index of a company, flags. Creates an unlinked object in it. Returns four results as Open does, its maximum size, and the number of companies
 	Waited                 // address, token, a count. Returns the nanoseconds that the caller has waited for each of that many WaitUnits, as u64
+	Mailbox                // address, token. Returns the ID of a new mailbox, and its socket, for datagrams between ranks (see package mapd)
 )
 
 // The attributes that ChangeFile can set.
@@ -93,6 +94,8 @@ const (
 const (
 	// MaxData limits the data of a message, and thus the size of one Pin.
 	MaxData = 64 << 20
+	// MaxDatagram limits the size of a datagram in a mailbox.
+	MaxDatagram = 129 << 10
 	// MaxPinTime is the longest time for which Pin pins pages.
 	MaxPinTime = time.Second
 	// WaitUnit is the number of bytes for which Waited has one sum. It is the unit of the heap of dm_malloc.

@@ -39,6 +39,7 @@ const (
 	Robust                       // programs keep robust mutexes in the memory
 	Prefetch                     // a program of the receiver will write the page First
 	Zeros                        // like Bytes, for blank pages
+	Datagram                     // Data is a message from one program to another; handled by the caller, in any epoch
 )
 
 // ForHome reports whether the Home handles messages of this kind.

@@ -120,6 +120,7 @@ type memory struct {
 	// Synchronization between programs.
 	sleeps    []*sleep             // programs that wait for a Wake message
 	questions map[uint64]*question // unanswered questions to other nodes about locks, by ID
+	mailboxes map[uint64]*mailbox  // those of the ranks on this node, by ID
 
 	stats pageStats // by page: its faults, and how often it has moved between nodes lately
 }
@@ -160,6 +161,7 @@ func newMemory(w *worker, record memoryRecord, pages, spares memfile.File) (m *m
 		lost:         map[int]bool{},
 		flushes:      map[uint64]*flush{},
 		questions:    map[uint64]*question{},
+		mailboxes:    map[uint64]*mailbox{},
 		stats:        pageStats{},
 	}
 	if err := m.mapTable(record.count()); err != nil {
@@ -231,8 +233,8 @@ func (m *memory) Send(to message.NodeID, x coherence.Message) {
 	}
 }
 
-// receive dispatches a message of the coherence protocol. The order of the cases matters: a Wake is valid in any epoch, all other
-// messages only in the current one, and the holder gets those that no earlier case takes.
+// receive dispatches a message of the coherence protocol. The order of the cases matters: a Wake or a Datagram is valid in any
+// epoch, all other messages only in the current one, and the holder gets those that no earlier case takes.
 func (m *memory) receive(from message.NodeID, x coherence.Message) {
 	switch {
 	case x.Kind == coherence.Wake: // Stamp is the offset at which threads wait, and Pages the number of them to wake
@@ -244,6 +246,8 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 				m.want(int(x.Stamp/pageSize), 1, x.Write) // Write says that the thread will write it
 			}
 		}
+	case x.Kind == coherence.Datagram:
+		m.deliver(x.Data)
 	case x.Epoch != m.epoch || m.epoch == 0: // stale, so it is dropped
 	case x.Kind.ForLocks():
 		m.handleLockMessage(from, x)

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -123,8 +122,7 @@ func (g *programConn) attach(
 	// The memory of a program that runs with --threads is protected: only its own ranks may open it. mapd sees no credentials of
 	// programs, so it recognizes a rank by two things. A rank gets the mapping's token from its launcher, and it runs as a user
 	// who controls mapd anyway.
-	controlsMapd := g.uid == 0 || int(g.uid) == os.Geteuid()
-	mayBeRank := record.Token != 0 && controlsMapd
+	mayBeRank := record.Token != 0 && g.controlsMapd()
 
 	for err == nil && len(a.FDs) == 0 { // until the reply has the memory's descriptor
 		var m *memory

@@ -5,6 +5,7 @@ package mapd
 import (
 	"context"
 	"math"
+	"os"
 	"slices"
 	"time"
 
@@ -50,6 +51,9 @@ func (g *programConn) control(f func(fd int)) {
 	}
 }
 
+// controlsMapd reports whether the program runs as a user who could read mapd's memory anyway.
+func (g *programConn) controlsMapd() bool { return g.uid == 0 || int(g.uid) == os.Geteuid() }
+
 // left reports whether the program has closed the connection.
 func (g *programConn) left() (is bool) {
 	g.control(func(fd int) {
@@ -83,6 +87,8 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 		return g.answerFromCluster(q)
 	case isRangeOp && !hasPin:
 		a.Data, err = g.shared(q)
+	case q.Op == ctlsock.Mailbox:
+		return g.openMailbox(message.Addr(q.Args[0]), q.Args[1])
 	case q.Op == ctlsock.Device: // for a program that may not open /dev/userfaultfd itself
 		fd, err := uffd.OpenDevice()
 		if err != nil {

@@ -65,6 +65,8 @@ const (
 	keptClaim             // a claim with its userfaultfd, or a memory's inode file
 	keptStash             // the file of the pages that are stored for another node
 	keptSwap              // state of package swap; a swap.Kind is added to it
+
+	keptMailbox = 64 // a mailbox's socket; the number is above all those of package swap
 )
 
 // supervisor restarts the worker, and holds the descriptors and records that must survive its crashes.

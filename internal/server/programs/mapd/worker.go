@@ -315,7 +315,8 @@ func decodeRecord[T any](l ctlsock.Message) (record T) {
 
 // inherit restores the state that the previous worker saved with the supervisor.
 func (w *worker) inherit() {
-	spares := map[uint64]memfile.File{} // each memory's file of spares, by the ID of its record
+	spares := map[uint64]memfile.File{}  // each memory's file of spares, by the ID of its record
+	mailboxes := map[mailboxRecord]int{} // their sockets
 	var claims []*claim
 	for {
 		l, err := w.state.Receive()
@@ -338,8 +339,13 @@ func (w *worker) inherit() {
 			claims = append(claims, &claim{claimRecord: decodeRecord[claimRecord](l), uffd: uffd.FD(f)})
 		case keptStash:
 			w.stash.Restore(message.NodeID(l.Args[0]), decodeRecord[uint64](l), f) // the ID is the node, and the record its session
+		case keptMailbox:
+			mailboxes[decodeRecord[mailboxRecord](l)] = int(f)
 		case 0: // the end of the state
 			w.resume(claims)
+			for record, fd := range mailboxes {
+				w.serveMailbox(w.memory(record.Memory), record.ID, fd)
+			}
 			return
 		default: // state of package swap
 			err = w.heaps.Restore(swap.Kind(l.Op-keptSwap), l.Args[0], l.Data, int(f))
