@@ -34,12 +34,12 @@ const (
 	// total is within them therefore fits wherever its data is stored.
 	MaxTxItems = 16384
 	MaxTxBytes = 4 << 20
-	// MaxTxWeight is the largest factor by which a client multiplies those two limits, from HostPackingFormat on, for a company
-	// that takes the data of several. A part of a transaction is one Raft entry, which must fit in a replica's queues.
-	MaxTxWeight = 8
+	// MaxWeight is the largest factor by which those two limits, and others, are multiplied for a company that takes the data of
+	// several, from HostPackingFormat on. A part of a transaction is one Raft entry, which must fit in a replica's queues.
+	MaxWeight = 8
 	// MaxPartItems and MaxPartBytes are therefore the most that a message can have.
-	MaxPartItems = MaxTxWeight * MaxTxItems
-	MaxPartBytes = MaxTxWeight * MaxTxBytes
+	MaxPartItems = MaxWeight * MaxTxItems
+	MaxPartBytes = MaxWeight * MaxTxBytes
 	// MaxItems is the number of items that one request may have in every format. Before LargeTransactionsFormat, it and MaxData
 	// take the place of MaxTxItems and MaxTxBytes.
 	MaxItems = 4096

@@ -522,8 +522,8 @@ type Directory struct {
 	Master *NodeID `json:"master,omitempty"`
 	// Raised is the format that the last UPGRADE set, or 0 if the format is still Settings.Version.
 	Raised int `json:"raised,omitempty"`
-	// Widened counts the WIDEN entries of the directory's log. In a packed cluster (Settings.Packed), only the first Widened+1
-	// of the companies on the same hosts take new data.
+	// Widened counts the WIDEN entries of the directory's log. In a packed cluster (Settings.Packed), only the first of the
+	// companies on the same hosts take new data, and each WIDEN adds one to them.
 	Widened int `json:"widened,omitempty"`
 	// Replicas and RegisterReplicas are the targets that the last REPLICAS set, or 0 if those of Settings still apply.
 	Replicas         int `json:"replicas,omitempty"`

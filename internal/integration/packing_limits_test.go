@@ -22,11 +22,16 @@ import (
 
 // onFiveLocalNodes runs a test on a cluster like that of `./run.sh 5`.
 func onFiveLocalNodes(t *testing.T, test func(*testing.T, *testcluster.Cluster, *client.Conn), options ...testcluster.Option) {
+	onLocalNodes(t, 5, test, options...)
+}
+
+func onLocalNodes(t *testing.T, n int, test func(*testing.T, *testcluster.Cluster, *client.Conn), options ...testcluster.Option) {
+	ampleMemory := func(s *message.Settings) { s.Memory = 3 << 30 }
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, testcluster.Config{
-			Nodes:   5,
-			Options: append(options, testcluster.Packed, func(s *message.Settings) { s.Memory = 3 << 30 }),
-			Node:    func(cfg *node.Config) { cfg.Hosts = slices.Repeat([]string{"one"}, 5) },
+			Nodes:   n,
+			Options: append([]testcluster.Option{testcluster.Packed, ampleMemory}, options...),
+			Node:    func(cfg *node.Config) { cfg.Hosts = slices.Repeat([]string{"one"}, n) },
 		})
 		test(t, c, c.Dial(0))
 	})
@@ -78,6 +83,46 @@ func TestPackedCompanyTakesTheItemsOfFiveTransactions(t *testing.T) {
 		_, _, err = h.Transact(ctx, puts)
 		check(t, err)
 	})
+}
+
+// Twenty nodes are the default. Their companies took up to 80 MiB, which is more than one Raft entry can have.
+func TestPackedCompaniesTakeTheBytesOfTwentyTransactions(t *testing.T) {
+	slow.Skip(t)
+	onLocalNodes(t, 20, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
+		ctx := t.Context()
+		data := bytes.Repeat([]byte("x"), 1_000_000)
+		var writes client.Transaction
+		for range 80 {
+			a := ok(h.Malloc(ctx, uint64(len(data))))(t).Address
+			writes.Do = append(writes.Do, client.TxChange{Address: a, Data: data})
+		}
+		_, _, err := h.Transact(ctx, writes)
+		check(t, err)
+
+		putMegabytes(t, h, 75)
+	})
+}
+
+// The keys exceed the capacity of the company in which their table starts.
+func TestTransactionLargerThanItsPackedCompany(t *testing.T) {
+	slow.Skip(t)
+	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
+		putMegabytes(t, h, 15)
+	}, func(s *message.Settings) { s.Memory = 36 << 20 })
+}
+
+// putMegabytes creates a table, and fills it with many small values in one transaction.
+func putMegabytes(t *testing.T, h *client.Conn, megabytes int) {
+	t.Helper()
+	ok(h.MakeTable(t.Context(), message.Table{Name: "t", Key: "text", Types: []json.RawMessage{[]byte(`"text"`)}}))(t)
+	value := message.JSON(strings.Repeat("x", 4000))
+	var puts client.Transaction
+	for i := range megabytes * 250 {
+		puts.Do = append(puts.Do, client.TxChange{Kind: client.TxPut, Table: "t", Key: fmt.Sprint(i), Data: value})
+	}
+	if _, _, err := h.Transact(t.Context(), puts); err != nil {
+		t.Errorf("a transaction that puts %d MB failed, want it to fit: %v", megabytes, err)
+	}
 }
 
 // An older owner could not decode the entry.

@@ -55,18 +55,13 @@ func (st *Store) CheckTxSize(ctx context.Context, c message.CompanyID, items int
 		return items > weight*message.MaxTxItems || size > uint64(weight)*message.MaxTxBytes
 	}
 	switch {
-	case exceeds(1) && exceeds(st.txWeight(c)):
+	case exceeds(1) && exceeds(packing.Weight(st.Directory(), c)):
 		return message.Errorf(message.InvalidArgument, "the transaction is too large: the guaranteed size is %d checks and changes "+
 			"(including one for each table) and %s; nothing was changed; split it into smaller transactions", message.MaxTxItems, message.SizeText(message.MaxTxBytes))
 	case items > message.MaxItems || size > message.MaxData: // more than fits into one message, which needs a newer format
 		return rpc.Supports(ctx, st, directory.CanCommitLarge)
 	}
 	return nil
-}
-
-// txWeight returns the factor by which a transaction's part in company c may exceed the guaranteed size (PACKING4).
-func (st *Store) txWeight(c message.CompanyID) int {
-	return min(packing.Weight(st.Directory(), c), message.MaxTxWeight)
 }
 
 // get reads a key, and makes the commit check both the key and the table's marker.

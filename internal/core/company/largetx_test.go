@@ -16,7 +16,7 @@ import (
 func TestLargestTransaction(t *testing.T) {
 	slow.Skip(t)
 	testLargestTransaction(t, message.LargeTransactionsFormat, 1)
-	testLargestTransaction(t, message.HostPackingFormat, message.MaxTxWeight)
+	testLargestTransaction(t, message.HostPackingFormat, message.MaxWeight)
 }
 
 func testLargestTransaction(t *testing.T, format, weight int) {

@@ -132,9 +132,9 @@ func TestAllAreListed(t *testing.T) {
 		"message MaxAnnounced", "message MaxBatch", "message MaxBlocks", "message MaxJobLost", "message MaxKey", "message MaxMessage",
 		"message MaxMessages", "message MaxOpen", "message MaxPath", "message MaxPlain", "message MaxRunSize", "message MaxRuns",
 		"message MaxText", "message MaxUnits", "message MaxWriters",
-		"message MaxCells",                                                    // the resolution of a layout, whose cells grow with the company
-		"message MaxNameChecks",                                               // as many as a transaction can use
-		"message MaxTxWeight", "message MaxPartItems", "message MaxPartBytes", // beyond the guaranteed size of a transaction
+		"message MaxCells",                                                  // the resolution of a layout, whose cells grow with the company
+		"message MaxNameChecks",                                             // as many as a transaction can use
+		"message MaxWeight", "message MaxPartItems", "message MaxPartBytes", // beyond the guaranteed size of a transaction
 		"message MaxNameBatch",   // a page of a listing
 		"message MaxElements",    // the client splits a larger batch
 		"message MaxItems",       // a limit only before format 8, which docs/reference/formats.md describes

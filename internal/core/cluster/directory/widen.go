@@ -5,8 +5,8 @@ import (
 	"dmalloc/message"
 )
 
-// widen applies WIDEN. In a packed cluster, only the first Widened+1 of the companies on the same hosts take new data
-// (see package packing), and WIDEN raises that number by one. The request names the new value of Widened, so that several
+// widen applies WIDEN. In a packed cluster, only the first of the companies on the same hosts take new data
+// (see package packing), and WIDEN raises their number by one. The request names the new value of Widened, so that several
 // leaders that are overloaded at the same time raise it only once.
 func widen(d *message.Directory, to uint64) company.Result {
 	if !d.Settings.Packed || to != uint64(d.Widened)+1 {

@@ -27,7 +27,7 @@ type Estimates struct {
 
 	d         *message.Directory
 	companies map[message.CompanyID]estimate
-	sets      [ByOwners + 1][]message.CompanyID // the result of Grouping.sets, for each Grouping; computed on demand
+	sets      [ByOwners + 1][]set // the result of Grouping.sets, for each Grouping; computed on demand
 }
 
 // estimate is what a client believes about one company. Its best guess of the real free space is bytes - others.
@@ -71,14 +71,15 @@ func (e *Estimates) Choose(g Grouping, size uint64, except map[message.CompanyID
 		}
 		sets := e.sets[g]
 		var taken [message.MaxCompany + 1]int // how many companies of each set have been considered
-		// inUse is called in ID order, and accepts the first Widened+1 companies of each set that are healthy and have headroom.
+		// inUse is called in ID order, and accepts the first companies of each set that are healthy and have headroom.
 		inUse := func(id message.CompanyID, x estimate) bool {
 			// Skip a company whose real free space would fall below the headroom. emptiest has checked that x.bytes >= size.
 			if now.Before(x.avoidUntil) || x.bytes-size < x.others+e.d.Companies[id].Capacity/packedHeadroom {
 				return false
 			}
-			taken[sets[id]]++
-			return taken[sets[id]] <= e.d.Widened+1
+			s := sets[id]
+			taken[s.first]++
+			return taken[s.first] <= s.inUse(e.d)
 		}
 		if id, ok := e.emptiest(size, except, now, inUse); ok {
 			return id, true

@@ -18,17 +18,17 @@ const (
 	ByOwners
 )
 
-// InUse returns the companies that take new data while they have space, in ascending order: the first Widened+1 of each set. In a
-// cluster that is not packed, it returns all companies. It never includes the directory.
+// InUse returns the companies that take new data while they have space, in ascending order. In a cluster that is not packed, it
+// returns all companies. It never includes the directory.
 func InUse(d *message.Directory) []message.CompanyID { return ByHosts.InUse(d) }
 
 // InUse is like the function InUse, for the sets of g.
 func (g Grouping) InUse(d *message.Directory) []message.CompanyID {
 	var ids []message.CompanyID
 	var taken [message.MaxCompany + 1]int // how many companies of each set have been seen so far
-	for id, set := range g.sets(d) {
-		taken[set]++
-		inUse := !d.Settings.Packed || taken[set] <= d.Widened+1
+	for id, s := range g.sets(d) {
+		taken[s.first]++
+		inUse := !d.Settings.Packed || taken[s.first] <= s.inUse(d)
 		if id > 0 && inUse {
 			ids = append(ids, message.CompanyID(id))
 		}
@@ -41,46 +41,65 @@ func HasSpare(d *message.Directory, id message.CompanyID) bool {
 	if !d.Settings.Packed || id == 0 || d.Company(id) == nil {
 		return false
 	}
-
-	sets := ByHosts.sets(d)
-	members := 0
-	for _, set := range sets {
-		if set == sets[id] {
-			members++
-		}
-	}
-	return members > d.Widened+1
+	s := ByHosts.sets(d)[id]
+	return s.members > s.inUse(d)
 }
 
-// Weight returns the number of companies whose data id takes: how many different sets of owners there are in its set. Each of
-// those would have a company in use if the nodes had hosts of their own. The limits of id are multiplied by it (PACKING4).
+// Weight returns the factor by which the limits of a company are multiplied (PACKING4). That is the number of companies whose
+// data it may take, at most message.MaxWeight.
 func Weight(d *message.Directory, id message.CompanyID) int {
 	if !d.Settings.Packed || id == 0 || d.Company(id) == nil {
 		return 1
 	}
-
-	byHosts := ByHosts.sets(d)
-	weight := 0
-	for other, first := range ByOwners.sets(d) {
-		if message.CompanyID(other) == first && byHosts[other] == byHosts[id] {
-			weight++
-		}
-	}
-	return weight
+	return min(ByHosts.sets(d)[id].ownerSets, message.MaxWeight)
 }
 
-// sets returns the set of each company, indexed by ID. A set is identified by its lowest ID. The directory is alone in set 0.
-func (g Grouping) sets(d *message.Directory) []message.CompanyID {
-	sets := make([]message.CompanyID, len(d.Companies))
+// set describes companies that are filled one after another.
+type set struct {
+	first   message.CompanyID // the member with the lowest ID, which identifies the set
+	members int
+	// ownerSets is how many different sets of owners the members have. So many would be in use if no nodes shared a host.
+	ownerSets int
+}
+
+// inUse returns how many members take new data: enough for their weights to add up to ownerSets, and one more for each WIDEN.
+func (s set) inUse(d *message.Directory) int {
+	return (s.ownerSets+message.MaxWeight-1)/message.MaxWeight + d.Widened
+}
+
+// sets returns the set of each company, indexed by ID. The directory is alone in its set.
+func (g Grouping) sets(d *message.Directory) []set {
+	firsts := g.firstMembers(d)
+	withSameOwners := ByOwners.firstMembers(d)
+
+	sets := make([]set, len(firsts))
+	for id, first := range firsts {
+		s := &sets[first]
+		s.first = first
+		s.members++
+		if withSameOwners[id] == message.CompanyID(id) {
+			s.ownerSets++
+		}
+	}
+
+	for id, first := range firsts {
+		sets[id] = sets[first]
+	}
+	return sets
+}
+
+// firstMembers returns the lowest ID in the set of each company, indexed by ID.
+func (g Grouping) firstMembers(d *message.Directory) []message.CompanyID {
+	firsts := make([]message.CompanyID, len(d.Companies))
 	machines := make([][]machine, len(d.Companies))
 	for id := 1; id < len(d.Companies); id++ {
 		machines[id] = g.machinesOf(d, &d.Companies[id])
-		sets[id] = 1
-		for !slices.Equal(machines[id], machines[sets[id]]) {
-			sets[id]++
+		firsts[id] = 1
+		for !slices.Equal(machines[id], machines[firsts[id]]) {
+			firsts[id]++
 		}
 	}
-	return sets
+	return firsts
 }
 
 // machine is where a replica runs: either a host, or a node that is taken to have a host to itself. Only one field is set.

@@ -2,8 +2,10 @@ package packing
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
@@ -53,6 +55,9 @@ func TestInUseOnSharedHosts(t *testing.T) {
 		{"a a a a a", message.LatestFormat, 1, "[1 2]", true},
 		{"a a a a a", message.LatestFormat, 4, "[1 2 3 4 5]", false},
 		{"a a a a a", message.HostPackingFormat - 1, 0, "[1 2 3 4 5]", false},
+		{"a a a a a a a a a", message.LatestFormat, 0, "[1 2]", true}, // PACKING4
+		{"a a a a a a a a a", message.LatestFormat, 1, "[1 2 3]", true},
+		{"a a a a a a a a a", message.LatestFormat, 7, "[1 2 3 4 5 6 7 8 9]", false},
 		{"a a b b c c", message.LatestFormat, 0, "[1]", true},
 		{"a b c d e", message.LatestFormat, 0, "[1 2 3 4 5]", false}, // PACKING1
 		{"a a a a b", message.LatestFormat, 0, "[1 4]", true},
@@ -62,6 +67,29 @@ func TestInUseOnSharedHosts(t *testing.T) {
 		d.Widened = c.widened
 		if got, spare := fmt.Sprint(InUse(d)), HasSpare(d, 1); got != c.want || spare != c.spare {
 			t.Errorf("got %s in use and spare %t, want %+v", got, spare, c)
+		}
+	}
+}
+
+// PACKING4, for every number of local nodes that has a company each.
+func TestWeightsInUseAddUpToTheCompanies(t *testing.T) {
+	for nodes := 4; nodes <= message.MaxCompany; nodes++ {
+		d := planOn(message.LatestFormat, "a"+strings.Repeat(" a", nodes-1))
+		inUse := InUse(d)
+		weight := Weight(d, 1)
+		enough := len(inUse)*weight >= nodes
+		fewest := (len(inUse)-1)*weight < nodes
+		if !enough || !fewest || weight > message.MaxWeight {
+			t.Errorf("%d nodes use %v with weight %d, want the fewest companies that weigh %d together", nodes, inUse, weight, nodes)
+		}
+
+		var e Estimates
+		e.Learn(d)
+		for _, want := range slices.Repeat(inUse, 2) {
+			if got, _ := e.Choose(ByHosts, 64, nil, time.Time{}); got != want {
+				t.Fatalf("with %d nodes, a client chose company %s, want %s", nodes, got, want)
+			}
+			e.Took(want, 64)
 		}
 	}
 }
