@@ -62,16 +62,21 @@
 //	own_malloc   private memory
 //	own_threads  mutexes and thread-specific data
 //	worker       the library's own threads
-//	rpc          calls between ranks
+//	rpc          calls between ranks, through shared memory
+//	files        keeping the library's descriptors and the program's apart
+//	mailbox      datagrams between ranks
+//	buffers      the table of the buffers that travel with a system call
+//	callee       making the system calls that other ranks send
 //
 //	trap        the program's system calls: what a handler gets (a header only)
 //	thread      the IDs and the end of the program's threads
 //	machines    the ranks' processors
 //	placement   the rank of a new thread
 //	clone       creating threads
+//	signals     signal actions and delivery
+//	caller      sending a system call to another rank
 //	clocks      time
 //	futexes     waiting and waking
-//	signals     signal actions and delivery
 //	home        forwarding a call to rank 0
 //	process     calls that work only with some arguments
 //	mappings    the table of the program's mappings

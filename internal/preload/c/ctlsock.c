@@ -387,10 +387,15 @@ int ctl_begin(struct call *c) {
 	}
 }
 
-int ctl_call(struct call *c) {
-	int fd = ctl_begin(c);
+static int call_and_close(void *call) {
+	int fd = ctl_begin(call);
 	close_fd(fd);
 	return fd < 0 ? -1 : 0;
+}
+
+int ctl_call(struct call *c) {
+	bool passes_descriptor = c->send_fd || c->receive_fd;
+	return passes_descriptor ? call_and_close(c) : with_scratch_descriptors(call_and_close, c);
 }
 
 static int with_features(int fd, uint64_t features) {

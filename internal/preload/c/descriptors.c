@@ -59,11 +59,39 @@ static int next_owned(unsigned first, unsigned last) {
 	return lowest;
 }
 
+bool is_own_fd(int fd) {
+	return next_owned((unsigned)fd, (unsigned)fd) >= 0;
+}
+
+bool own_vacate(int fd) {
+	for (enum own which = 0; which < OWN; which++) {
+		if (fd < 0 || owned[which].fd != fd || own_fd(which) != fd) {
+			continue;
+		}
+
+		long moved = raw(SYS_fcntl, fd, F_DUPFD_CLOEXEC, fd);
+		if (moved < 0) {
+			moved = raw(SYS_fcntl, fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+		}
+		if (moved < 0) {
+			return false;
+		}
+		owned[which].fd = (int)moved;
+		close_fd(fd);
+	}
+	return true;
+}
+
+int (*descriptor_isolation)(int (*function)(void *), void *argument);
+
+int with_scratch_descriptors(int (*function)(void *), void *argument) {
+	return descriptor_isolation ? descriptor_isolation(function, argument) : function(argument);
+}
+
 int __close(int fd); /* libc's close */
 
 PUBLIC int close(int fd) {
-	bool is_ours = next_owned((unsigned)fd, (unsigned)fd) >= 0;
-	return is_ours ? 0 : __close(fd);
+	return is_own_fd(fd) ? 0 : __close(fd);
 }
 
 PUBLIC int close_range(unsigned first, unsigned last, int flags) {

@@ -17,8 +17,17 @@ static void set_lock_state(struct view *v, const void *state) {
 	v->locks = *(const struct lock_state *)state;
 }
 
+struct lock_use {
+	struct view *view;
+	bool robust;
+};
+
 /* use_locks tells mapd that a view has synchronization objects, before the program first changes one. */
-static int use_locks(struct view *v, bool robust) {
+static int use_locks(void *argument) {
+	const struct lock_use *use = argument;
+	struct view *v = use->view;
+	bool robust = use->robust;
+
 	int fd;
 	struct call c = {.request = {.op = USE_LOCKS, .args = {v->address, v->token, robust}}, .receive_fd = &fd};
 	if (ctl_call(&c) != 0) {
@@ -54,7 +63,7 @@ bool locate(const void *p, struct object *o, bool robust) {
 	bool up_to_date = v.locks.changes && v.locks.changes == board->changes;
 	if (!up_to_date || (robust && !v.locks.robust)) {
 		int error = errno;
-		int result = use_locks(&v, robust || v.locks.robust);
+		int result = with_scratch_descriptors(use_locks, &(struct lock_use){.view = &v, .robust = robust || v.locks.robust});
 		if (result != 0 && errno == ENOTSUP) {
 			if (!atomic_exchange(&unsupported, true)) {
 				print_line(STDERR_FILENO, "locks in shared memory work only within this node, which runs an older dmalloc; "

@@ -7,7 +7,10 @@
  *     other ranks                           map it  ──▶ join ──▶ dispatch calls
  *
  * Only the first thread of rank 0 ever returns to the loader, and runs main. */
+#include "callee.h"
+#include "caller.h"
 #include "clocks.h"
+#include "files.h"
 #include "filter.h"
 #include "image.h"
 #include "machines.h"
@@ -59,6 +62,9 @@ static _Noreturn void dispatch_on_rank_0(void) {
 
 	image_map();
 	trap_calls();
+	callee_start();
+	caller_start();
+	files_isolate();
 
 	while (joined_ranks < ranks) {
 		rpc_dispatch(0);
@@ -76,6 +82,8 @@ static _Noreturn void dispatch_on_rank_0(void) {
 static _Noreturn void dispatch_on_other_rank(void) {
 	image_map();
 	trap_calls();
+	callee_start();
+	caller_start();
 
 	clocks_synchronize();
 	CALL(0, join, 0);

@@ -2,6 +2,7 @@
 #include "calls.h"
 #include "clocks.h"
 #include "clone.h"
+#include "files.h"
 #include "futexes.h"
 #include "home.h"
 #include "machines.h"
@@ -52,7 +53,6 @@ static const struct entry calls[FIRST_RECENT] = {
 	ANY(nanosleep),
 	ANY(sched_yield),
 	ANY(getrandom),
-	ANY(getcpu),
 	ANY(gettimeofday),
 	ANY(time),
 	ANY(sched_get_priority_max),
@@ -73,11 +73,11 @@ static const struct entry calls[FIRST_RECENT] = {
 	HOMED(preadv2),
 	HOMED(pwritev2),
 	HOMED(lseek),
-	HOMED(close),
+	BY(close, on_home), /* like dup2 and dup3, it must spare the library's descriptors, also on rank 0 */
 	HOMED(creat),
 	HOMED(dup),
-	HOMED(dup2),
-	HOMED(dup3),
+	BY(dup2, on_home),
+	BY(dup3, on_home),
 	HOMED(pipe),
 	HOMED(pipe2),
 	HOMED(ioctl),
@@ -229,6 +229,7 @@ static const struct entry calls[FIRST_RECENT] = {
 	BY(set_robust_list, on_set_robust_list),
 	BY(sched_getaffinity, on_sched_getaffinity),
 	BY(sched_setaffinity, ignored),
+	BY(getcpu, on_getcpu),
 	BY(getpriority, on_priority),
 	BY(setpriority, on_priority),
 	BY(sched_getparam, on_thread_call),
@@ -336,6 +337,10 @@ bool runs_directly(unsigned number) {
 }
 
 long handle_call(struct trap *t) {
+	/* Without this call, glibc's closefrom would close what /proc lists until nothing is left, which would never end. */
+	if (t->number == CLOSE_RANGE) {
+		return on_home(t);
+	}
 	if (t->number < 0 || t->number >= FIRST_RECENT) {
 		return -ENOSYS;
 	}

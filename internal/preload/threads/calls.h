@@ -2,8 +2,8 @@
 #pragma once
 #include "trap.h"
 
-/* The table has the calls below this number. The others are newer than Linux 5.0. They fail with ENOSYS, which programs must
- * expect. */
+/* The table has the calls below this number. The others are newer than Linux 5.0. Except for close_range, they fail with
+ * ENOSYS, which programs must expect. */
 enum { FIRST_RECENT = 424 };
 
 /* runs_directly reports whether this rank's kernel may run a call of the table without a trap. */

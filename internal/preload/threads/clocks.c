@@ -1,10 +1,12 @@
 /* Gives all ranks the monotonic clocks of rank 0, and adds up their processor times. */
 #include "clocks.h"
+#include "caller.h"
 #include "rpc.h"
 #include "thread.h"
 #include "waiting.h"
 
 #include <sys/resource.h>
+#include <sys/time.h>
 #include <sys/times.h>
 
 enum {
@@ -91,10 +93,19 @@ struct timespec local_deadline(clockid_t clock, const struct timespec *at) {
 	return valid ? shifted(*at, -offset_of(clock)) : *at;
 }
 
+/* read_clock_at is read_clock for any rank, and costs one exchange of messages. */
+static int64_t read_clock_at(int at, clockid_t clock) {
+	struct timespec now;
+	long error = SYSCALL_AT(at, SYS_clock_gettime, clock, (long)&now);
+	return error ? error : now.tv_sec * SECOND + now.tv_nsec;
+}
+
 int64_t cpu_time(void) {
-	int64_t own = CALL(rank, read_clock, CLOCK_PROCESS_CPUTIME_ID);
-	int64_t others = BROADCAST(read_clock, CLOCK_PROCESS_CPUTIME_ID);
-	return own + others;
+	int64_t total = 0;
+	for (int at = 0; at < ranks; at++) {
+		total += read_clock_at(at, CLOCK_PROCESS_CPUTIME_ID);
+	}
+	return total;
 }
 
 /* read_cpu_clock sums the program's clock over all ranks, and reads any other on the rank of its thread. */
@@ -111,7 +122,7 @@ static int64_t read_cpu_clock(clockid_t clock) {
 
 	int to = id == 0 ? rank : rank_of(id);
 	clockid_t kernel_clock = (clockid_t)(~(unsigned)kernel_id(id) << KIND_BITS) | (clock & KIND_MASK);
-	return CALL(to, read_clock, kernel_clock);
+	return read_clock_at(to, kernel_clock);
 }
 
 long program_time(clockid_t clock, struct timespec *now) {
@@ -160,29 +171,18 @@ long on_clock_nanosleep(struct trap *t) {
 	return run_interruptibly(t);
 }
 
-enum usage { USER_TIME, SYSTEM_TIME };
-
-/* read_usage returns this rank's user time or system time, in microseconds. */
-static long read_usage(struct rpc *call) {
-	enum usage which = (enum usage)call->args[0];
-
-	struct rusage usage;
-	raw(SYS_getrusage, RUSAGE_SELF, &usage);
-	struct timeval time = which == USER_TIME ? usage.ru_utime : usage.ru_stime;
-	return time.tv_sec * MICROSECONDS_PER_SECOND + time.tv_usec;
+/* add_other_times adds the user time and the system time of the other ranks to the usage of rank 0. */
+static void add_other_times(struct rusage *total) {
+	for (int at = 1; at < ranks; at++) {
+		struct rusage usage;
+		SYSCALL_AT(at, SYS_getrusage, RUSAGE_SELF, (long)&usage);
+		timeradd(&total->ru_utime, &usage.ru_utime, &total->ru_utime);
+		timeradd(&total->ru_stime, &usage.ru_stime, &total->ru_stime);
+	}
 }
 
-static long total_usage(enum usage which) {
-	long own = CALL(rank, read_usage, which);
-	long others = BROADCAST(read_usage, which);
-	return own + others;
-}
-
-static struct timeval to_timeval(long microseconds) {
-	return (struct timeval){
-		.tv_sec = microseconds / MICROSECONDS_PER_SECOND,
-		.tv_usec = microseconds % MICROSECONDS_PER_SECOND,
-	};
+static clock_t to_ticks(struct timeval time) {
+	return (time.tv_sec * MICROSECONDS_PER_SECOND + time.tv_usec) / MICROSECONDS_PER_TICK;
 }
 
 /* Only the two times are sums. The other counters are those of rank 0. */
@@ -194,12 +194,9 @@ long on_getrusage(struct trap *t) {
 		return run_here(t);
 	}
 
-	long result = CALL(0, rpc_syscall, SYS_getrusage, who, (long)usage);
+	long result = SYSCALL_AT(0, SYS_getrusage, who, (long)usage);
 	if (result == 0 && who == RUSAGE_SELF) {
-		long user = total_usage(USER_TIME);
-		long system = total_usage(SYSTEM_TIME);
-		usage->ru_utime = to_timeval(user);
-		usage->ru_stime = to_timeval(system);
+		add_other_times(usage);
 	}
 	return result;
 }
@@ -208,9 +205,10 @@ long on_times(struct trap *t) {
 	struct tms *times = (struct tms *)t->args[0];
 
 	if (times) {
-		clock_t user = total_usage(USER_TIME) / MICROSECONDS_PER_TICK;
-		clock_t system = total_usage(SYSTEM_TIME) / MICROSECONDS_PER_TICK;
-		*times = (struct tms){.tms_utime = user, .tms_stime = system};
+		struct rusage usage;
+		SYSCALL_AT(0, SYS_getrusage, RUSAGE_SELF, (long)&usage);
+		add_other_times(&usage);
+		*times = (struct tms){.tms_utime = to_ticks(usage.ru_utime), .tms_stime = to_ticks(usage.ru_stime)};
 	}
-	return CALL(0, rpc_syscall, SYS_times);
+	return SYSCALL_AT(0, SYS_times, 0);
 }

@@ -1,20 +1,25 @@
-/* Forwards a system call to rank 0. No buffer is copied: the arguments point to shared memory, and rank 0 faults in the pages
- * that its kernel touches. Three threads take part:
+/* Forwards a system call to rank 0, normally in a message (caller.h).
  *
- *     the caller                 forward      posts the call, and watches for signals until the reply
- *     the dispatcher of rank 0   accept_call  starts a worker, because the call may block
- *     that worker                serve        makes the call, and replies
+ * If that is not possible, as on a node of an earlier release, the call travels through shared memory. No buffer is copied then,
+ * and three threads take part:
+ *
+ *     the caller                 call_by_memory  posts the call, and watches for signals until the reply
+ *     the dispatcher of rank 0   accept_call     starts a worker, because the call may block
+ *     that worker                serve           makes the call, and replies
  */
 #include "home.h"
+#include "callee.h"
+#include "caller.h"
+#include "files.h"
 #include "rpc.h"
 #include "signals.h"
 #include "thread.h"
 #include "waiting.h"
 #include "worker.h"
 
-#define SIGNAL_CHECK (SECOND / 20) /* how often a thread that waits for rank 0 looks for signals */
+#define SIGNAL_CHECK (SECOND / 20) /* how often a thread in call_by_memory looks for signals */
 
-/* A forwarded call is on the caller's stack. */
+/* A call in shared memory is on the caller's stack. */
 struct forwarded {
 	struct rpc call;    /* it is first, so that its address is that of the whole */
 	_Atomic int worker; /* the ID of the thread on rank 0, once that has started */
@@ -23,18 +28,12 @@ struct forwarded {
 
 static void serve(void *argument) {
 	struct forwarded *forwarded = argument;
+	long number = forwarded->call.args[0];
+	const long *args = &forwarded->call.args[1];
 	forwarded->worker = (int)raw(SYS_gettid, 0);
 
 	set_mask(ALL_SIGNALS); /* this unblocks SIGSYS, with which the caller can interrupt the call */
-	long result = rpc_syscall(&forwarded->call);
-
-	/* With these errors, the kernel also sends the thread a signal. It is meant for the caller. */
-	if (result == -EPIPE) {
-		forwarded->raised = (int)take_pending(SIGPIPE, NULL);
-	} else if (result == -EFBIG) {
-		forwarded->raised = (int)take_pending(SIGXFSZ, NULL);
-	}
-
+	long result = run_forwarded(number, args, &forwarded->raised);
 	rpc_reply(&forwarded->call, result);
 }
 
@@ -43,65 +42,60 @@ static long accept_call(struct rpc *call) {
 	return RPC_LATER;
 }
 
-/* check_signals lets the signals without a handler take effect, so that they can stop or end the program. It returns the signals
- * that are still pending, and that the mask admits. */
-static uint64_t check_signals(uint64_t mask) {
-	set_mask(mask | caught_signals());
-	set_mask(ALL_SIGNALS);
+/* call_by_memory has the same outcome as call_by_message. If a handler becomes due, it asks rank 0 to interrupt the call. The
+ * handler cannot run before rank 0 is done with the arguments, because it may never return. */
+static void call_by_memory(struct remote_call *call) {
+	struct forwarded forwarded = {.call.function = accept_call, .call.args = {call->number}};
+	memcpy(&forwarded.call.args[1], call->args, sizeof call->args);
+	rpc_post(0, &forwarded.call);
 
-	uint64_t pending = 0;
-	raw(SYS_rt_sigpending, &pending, sizeof pending);
-	return pending & ~mask;
-}
-
-/* await_result waits for the reply. If a handler becomes due, it asks rank 0 to interrupt the call. The handler cannot run before
- * rank 0 is done with the arguments, because it may never return. The result is the signals that were due at the last check. */
-static uint64_t await_result(struct forwarded *forwarded, uint64_t mask) {
-	uint64_t due = 0;
 	for (;;) {
-		sleep_on(&forwarded->call.done, 0, SIGNAL_CHECK);
-		if (forwarded->call.done) {
-			return due;
+		sleep_on(&forwarded.call.done, 0, SIGNAL_CHECK);
+		if (forwarded.call.done) {
+			break;
 		}
 
 		/* A SIGSYS that comes before the worker's call has no effect, so every check sends another. */
-		due = check_signals(mask);
-		if (due && forwarded->worker) {
-			CALL(0, rpc_syscall, SYS_tgkill, program_id(), forwarded->worker, SIGSYS);
+		call->due = admit_signals(call->mask);
+		if (call->due && forwarded.worker) {
+			CALL(0, rpc_syscall, SYS_tgkill, program_id(), forwarded.worker, SIGSYS);
 		}
 	}
+	call->result = forwarded.call.result;
+	call->raised = forwarded.raised;
 }
 
 /* forward runs a call on rank 0, as if the calling thread made it with a signal mask. */
 static long forward(struct trap *t, uint64_t mask, bool restartable) {
-	const long *args = t->args;
-	struct forwarded forwarded = {
-		.call.function = accept_call,
-		.call.args = {t->number, args[0], args[1], args[2], args[3], args[4], args[5]},
-	};
-	rpc_post(0, &forwarded.call);
-	uint64_t due = await_result(&forwarded, mask);
-
-	if (forwarded.raised > 0) {
-		raise_here(forwarded.raised);
+	struct remote_call call = {.number = t->number, .mask = mask};
+	memcpy(call.args, t->args, sizeof call.args);
+	if (!call_by_message(0, &call)) {
+		call_by_memory(&call);
 	}
-	if (forwarded.call.result != -EINTR) {
-		return forwarded.call.result;
+
+	if (call.raised > 0) {
+		raise_here(call.raised);
+	}
+	if (call.result != -EINTR) {
+		return call.result;
 	}
 
 	/* The call was interrupted. If no handler is due, the program must not notice that. */
-	if (!due) {
+	if (!call.due) {
 		return RESTART;
 	}
-	bool restarts = restartable && (due & ~restarting_signals()) == 0;
+	bool restarts = restartable && (call.due & ~restarting_signals()) == 0;
 	return restarts ? RESTART : -EINTR;
 }
 
 long on_home(struct trap *t) {
-	if (rank == 0) {
-		return run_interruptibly(t);
+	if (rank != 0) {
+		return forward(t, *t->mask, true);
 	}
-	return forward(t, *t->mask, true);
+
+	long result;
+	bool answered = spare_own_descriptors(t->number, t->args, &result);
+	return answered ? result : run_interruptibly(t);
 }
 
 long on_home_wait(struct trap *t) {

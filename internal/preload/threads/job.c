@@ -2,6 +2,7 @@
 #include "job.h"
 #include "arenas.h"
 #include "ctlsock.h"
+#include "descriptors.h"
 #include "ranks.h"
 #include "waiting.h"
 
@@ -19,12 +20,11 @@ extern char other_library[] __asm__("dm_fence") __attribute__((weak, visibility(
 int rank;
 int ranks;
 
-static int message_fd = STDERR_FILENO;
-
 static void print_message(const char *prefix, const char *format, va_list arguments) {
 	char text[640];
 	vsnprintf(text, sizeof text, format, arguments);
-	print_line(message_fd, "%s%s", prefix, text);
+	int copy = own_fd(STANDARD_ERROR);
+	print_line(copy >= 0 ? copy : STDERR_FILENO, "%s%s", prefix, text);
 }
 
 void job_print(const char *format, ...) {
@@ -100,10 +100,7 @@ void job_start(void) {
 	ranks = rank_count();
 
 	/* The program may close or redirect its own standard error. */
-	int copy = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, HIGH);
-	if (copy >= 0) {
-		message_fd = copy;
-	}
+	own_keep(STANDARD_ERROR, fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
 
 	check_loading();
 	map_heap();

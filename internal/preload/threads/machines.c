@@ -59,6 +59,7 @@ struct machine {
 	uint64_t features;    /* a bit for each element of features */
 	uint64_t library;     /* the hash of the library's code */
 	cpu_set_t processors; /* those on which the rank may run */
+	unsigned first;       /* the program's number for the first of them, modulo the total */
 };
 
 static SHARED struct {
@@ -172,6 +173,7 @@ void machines_compare(void) {
 	unsigned total = 0;
 	for (int i = 0; i < ranks; i++) {
 		check_features(i);
+		machines.of[i].first = i == 0 ? 0 : machines.of[i - 1].first + machine_processors(i - 1);
 		total += count_new_processors(&machines.of[i]);
 	}
 
@@ -203,7 +205,47 @@ long on_sched_getaffinity(struct trap *t) {
 	return (long)size;
 }
 
-/* The C library would read the number of processors from /sys, so these replace its functions. */
+/* current_processor numbers the processors of each rank consecutively. The kernel's number may exceed the program's count. */
+static unsigned current_processor(void) {
+	unsigned kernels_number = 0;
+	raw(SYS_getcpu, &kernels_number);
+
+	const struct machine *machine = &machines.of[rank];
+	unsigned number = machine->first;
+	for (unsigned processor = 0; processor < kernels_number; processor++) {
+		if (CPU_ISSET(processor, &machine->processors)) {
+			number++;
+		}
+	}
+	return number % machines.processors;
+}
+
+/* The C library would ask the vDSO for the current processor, and read the number of processors from /sys, so these replace its
+ * functions. */
+
+PUBLIC int sched_getcpu(void) {
+	return (int)current_processor();
+}
+
+PUBLIC int getcpu(unsigned *processor, unsigned *numa_node) {
+	if (processor) {
+		*processor = current_processor();
+	}
+	if (numa_node) {
+		raw(SYS_getcpu, NULL, numa_node);
+	}
+	return 0;
+}
+
+long on_getcpu(struct trap *t) {
+	unsigned *processor = (unsigned *)t->args[0];
+
+	long error = run_here(t); /* this checks the pointers */
+	if (!error && processor) {
+		*processor = current_processor();
+	}
+	return error;
+}
 
 long program_sysconf(int name) __asm__("__sysconf");
 

@@ -19,4 +19,4 @@ unsigned machine_processors(int of_rank);
 /* machines_overlap reports whether two ranks may use the same processor. */
 bool machines_overlap(void);
 
-handler on_sched_getaffinity;
+handler on_getcpu, on_sched_getaffinity;

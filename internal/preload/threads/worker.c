@@ -31,9 +31,8 @@ size_t own_tls_span(void) {
 
 /* clone takes the flags in rdi, the stack in rsi and the thread pointer in r8. With these flags it ignores rdx and r9, so they
  * carry the function and its argument to the new thread. */
-long clone_thread(char *stack, void *tls, void (*function)(void *), void *argument) {
+static long clone_with(long flags, char *stack, void *tls, void (*function)(void *), void *argument) {
 	long result = SYS_clone;
-	long flags = THREAD_FLAGS;
 	uintptr_t aligned_stack = (uintptr_t)stack / STACK_ALIGNMENT * STACK_ALIGNMENT;
 	register void *r8 __asm__("r8") = tls;
 	register void *r9 __asm__("r9") = argument;
@@ -48,6 +47,19 @@ long clone_thread(char *stack, void *tls, void (*function)(void *), void *argume
 	                 : "D"(flags), "S"(aligned_stack), "d"(function), "r"(r8), "r"(r9)
 	                 : "rcx", "r11", "memory");
 	return result;
+}
+
+long clone_thread(char *stack, void *tls, void (*function)(void *), void *argument) {
+	return clone_with(THREAD_FLAGS, stack, tls, function, argument);
+}
+
+bool run_substitute(void (*function)(void *), void *argument) {
+	enum { MARGIN = 512 }; /* more than the red zone and the frame of clone_with */
+	char *stack_pointer;
+	__asm__ volatile("mov %%rsp, %0" : "=r"(stack_pointer));
+
+	long flags = (THREAD_FLAGS & ~CLONE_SETTLS) | CLONE_VFORK;
+	return clone_with(flags, stack_pointer - MARGIN, NULL, function, argument) > 0;
 }
 
 static void run_worker(void *argument) {

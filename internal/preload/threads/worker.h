@@ -20,3 +20,7 @@ void worker_start(void (*function)(void *), void *argument);
 /* clone_thread starts a thread with this thread's signal mask. The function must not return. The result is the thread's ID, or a
  * negated error number. */
 long clone_thread(char *stack, void *tls, void (*function)(void *), void *argument);
+
+/* run_substitute runs a function on a new thread while this one is suspended, and reports whether the thread could start. That
+ * thread uses this one's stack, thread-local storage and signal mask. The function must end it with the system call exit. */
+bool run_substitute(void (*function)(void *), void *argument);
