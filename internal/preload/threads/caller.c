@@ -149,6 +149,18 @@ static bool receive_reply(struct channel *channel, const struct call_request *re
 	return is_current && length > 0;
 }
 
+/* wait_for is poll. That fails on rank 0 once the program has set RLIMIT_NOFILE below the count, as some sandboxes do, and a short
+ * sleep then replaces it. */
+static long wait_for(struct pollfd *events, size_t count, int milliseconds) {
+	enum { SLEEP_MICROSECONDS = 1000 };
+	long ready = raw(SYS_poll, events, count, milliseconds);
+	if (ready != -EINVAL) {
+		return ready;
+	}
+	nap(SLEEP_MICROSECONDS);
+	return 0;
+}
+
 /* await_reply sends a query after each pause. If a handler becomes due, the queries interrupt the call. The handler cannot run
  * before the callee is done with the arguments, because it may never return. */
 static struct call_reply await_reply(struct channel *channel, struct call_request *request, struct remote_call *call) {
@@ -159,13 +171,13 @@ static struct call_reply await_reply(struct channel *channel, struct call_reques
 			{.fd = socket_of(channel), .events = POLLIN},
 			{.fd = call->due ? -1 : channel->signals, .events = POLLIN},
 		};
-		long ready = raw(SYS_poll, events, COUNT(events), pause);
+		long ready = wait_for(events, COUNT(events), pause);
 
 		struct call_reply reply;
-		if (events[0].revents) {
-			if (receive_reply(channel, request, &reply)) {
-				return reply;
-			}
+		if (receive_reply(channel, request, &reply)) {
+			return reply;
+		}
+		if (events[0].revents) { /* that was a second reply to an earlier call */
 			continue;
 		}
 

@@ -287,6 +287,9 @@ int main(int argc, char **argv) {
 			grown = false;
 			keep_numbers();
 		}
+
+		/* As in a sandbox, the program can open no more files. */
+		assert(setrlimit(RLIMIT_NOFILE, &(struct rlimit){0, 0}) == 0 && clock() > 0);
 	}
 	puts("done");
 }

@@ -45,6 +45,11 @@ type mailbox struct {
 	queue chan []byte // datagrams for which the socket had no space
 }
 
+func newMailbox(conn *ctlsock.Conn) *mailbox {
+	raw, _ := conn.SyscallConn() // it fails only for a closed connection
+	return &mailbox{conn: conn, raw: raw, queue: make(chan []byte, maxQueuedMail)}
+}
+
 // openMailbox answers Mailbox. The ranks obey the datagrams that they get, so only a program that could also map a protected
 // memory may send any.
 func (g *programConn) openMailbox(address message.Addr, token uint64) (a ctlsock.Message, err error) {
@@ -61,7 +66,8 @@ func (g *programConn) openMailbox(address message.Addr, token uint64) (a ctlsock
 	if err != nil {
 		return a, message.Errorf(message.Unavailable, "mapd cannot create a socket for messages between ranks: %v", err)
 	}
-	id := uint64(g.w.self.Node)<<mailboxNodeShift | rand.Uint64N(1<<mailboxNodeShift-1) + 1 // never 0
+	random := 1 + rand.Uint64N(1<<mailboxNodeShift-1) // so that no ID is 0
+	id := uint64(g.w.self.Node)<<mailboxNodeShift | random
 	a.Args[0] = id
 	a.FDs = []int{theirs}
 
@@ -99,8 +105,7 @@ func (w *worker) serveMailbox(m *memory, id uint64, fd int) (serving bool) {
 		w.keep(keptMailbox, id, nil)
 		return false
 	}
-	raw, _ := conn.SyscallConn() // it fails only for a closed connection
-	box := &mailbox{conn: conn, raw: raw, queue: make(chan []byte, maxQueuedMail)}
+	box := newMailbox(conn)
 
 	if m != nil {
 		m.do(func() {
