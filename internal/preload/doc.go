@@ -78,6 +78,9 @@
 //	clocks      time
 //	futexes     waiting and waking
 //	home        forwarding a call to rank 0
+//	procfs      the program's entries in /proc
+//	terminal    /dev/tty
+//	scratch     files in /dev/shm that are mapped with MAP_SHARED
 //	process     calls that work only with some arguments
 //	mappings    the table of the program's mappings
 //	mmap        mmap and related calls

@@ -9,6 +9,7 @@
 #include "mmap.h"
 #include "process.h"
 #include "report.h"
+#include "scratch.h"
 #include "signals.h"
 #include "thread.h"
 
@@ -20,6 +21,11 @@ static long absent(struct trap *t) {
 static long ignored(struct trap *t) {
 	(void)t;
 	return 0;
+}
+
+static long save_and_exit(struct trap *t) {
+	save_scratch_files(0, UINTPTR_MAX);
+	return on_exit_group(t);
 }
 
 /* A place is the ranks on which the kernel runs a call directly. */
@@ -215,7 +221,7 @@ static const struct entry calls[FIRST_RECENT] = {
 	HOMED(waitid),
 	BY(prctl, on_prctl),
 	BY(arch_prctl, on_arch_prctl),
-	BY(exit_group, on_exit_group),
+	BY(exit_group, save_and_exit),
 	BY(fork, on_fork),
 	BY(vfork, on_fork),
 	BY(execve, on_exec),
@@ -257,14 +263,14 @@ static const struct entry calls[FIRST_RECENT] = {
 	BY(getrusage, on_getrusage),
 	BY(times, on_times),
 
-	/* Memory. No mapping is written back to a file, and pages move regardless of locks. */
+	/* Memory. Pages move regardless of locks. */
 	BY(mmap, on_mmap),
 	BY(munmap, on_munmap),
 	BY(mprotect, on_mprotect),
 	BY(mremap, on_mremap),
 	BY(madvise, on_madvise),
 	BY(brk, on_brk),
-	BY(msync, ignored),
+	BY(msync, on_msync),
 	BY(mlock, ignored),
 	BY(mlock2, ignored),
 	BY(munlock, ignored),
@@ -344,6 +350,8 @@ long handle_call(struct trap *t) {
 	if (t->number < 0 || t->number >= FIRST_RECENT) {
 		return -ENOSYS;
 	}
+
+	check_scratch_use(t);
 
 	const struct entry *entry = &calls[t->number];
 	if (entry->handle) {

@@ -2,6 +2,7 @@
 #include "mappings.h"
 #include "dmalloc.h"
 #include "rpc.h"
+#include "scratch.h"
 
 static SHARED struct {
 	PAGED pthread_mutex_t lock;
@@ -115,6 +116,16 @@ char *add_mapping(size_t size, size_t spare, const char *label) {
 	return start;
 }
 
+const struct mapping *mapping_of_file(uint64_t file_id) {
+	for (const struct mapping *m = table.all; m < table.all + table.count; m++) {
+		bool in_use = !m->unmapped || m->scratch; /* a scratch file is saved only when all of it is unmapped */
+		if (m->file_id == file_id && in_use) {
+			return m;
+		}
+	}
+	return NULL;
+}
+
 /* split makes sure that no mapping spans an address. It returns the index of the first mapping from that address on. */
 static size_t split(char *address) {
 	size_t i = search(address);
@@ -142,9 +153,10 @@ struct range range_of(char *start, size_t size) {
 
 static bool can_merge(const struct mapping *a, const struct mapping *b) {
 	bool adjacent = a->end == b->start && a->run == b->run;
-	bool same_source = a->file == b->file && a->shared == b->shared && a->from_malloc == b->from_malloc;
+	bool same_file = a->file == b->file && a->file_id == b->file_id;
+	bool same_kind = a->shared == b->shared && a->from_malloc == b->from_malloc;
 	bool same_state = a->prot == b->prot && a->unmapped == b->unmapped;
-	return adjacent && same_source && same_state;
+	return adjacent && same_file && same_kind && same_state;
 }
 
 void merge_mappings(char *start, size_t size) {
@@ -245,6 +257,9 @@ static size_t free_if_unmapped(size_t i) {
 	struct range range = {.first = table.all + first, .end = table.all + end, .whole = true};
 	protect(range, READ_WRITE);
 
+	if (range.first->scratch) {
+		unmap_scratch_file(range.first->start);
+	}
 	remove_range(range);
 	run_free(run);
 	return first;

@@ -31,10 +31,12 @@ static inline const char *label_of(const struct run *run) {
 struct mapping {
 	char *start;
 	char *end;
-	struct run *run; /* NULL if the program had the pages at its start, or they are from malloc */
+	struct run *run;  /* NULL if the program had the pages at its start, or they are from malloc */
+	uint64_t file_id; /* of a file that was mapped with mmap, or 0 */
 	int prot;
-	bool file;   /* the pages are a copy of a file */
-	bool shared; /* MAP_SHARED */
+	bool file;    /* the pages are a copy of a file */
+	bool scratch; /* they are saved to that file; see scratch.h */
+	bool shared;  /* MAP_SHARED */
 	bool from_malloc;
 	bool unmapped; /* such pages stay in the table until their whole run can be freed */
 };
@@ -65,6 +67,9 @@ void unlock_mappings(void);
 /* add_mapping allocates readable and writable pages that are filled with zeros, or ends the program. If the heap has the space,
  * spare bytes follow them as unmapped pages. */
 char *add_mapping(size_t size, size_t spare, const char *label);
+
+/* mapping_of_file returns a mapping that has a file's ID, or NULL. */
+const struct mapping *mapping_of_file(uint64_t file_id);
 
 /* range_of splits the mappings that cross either end of a range of pages, and returns those inside it. */
 struct range range_of(char *start, size_t size);

@@ -1,8 +1,11 @@
-/* Implements the calls on the address space with the table of mappings.h. The mapping of a file is a copy, made during mmap. */
+/* Implements the calls on the address space with the table of mappings.h. The mapping of a file is a copy, made during mmap.
+ * Only that of a scratch file is ever written back. */
 #include "mmap.h"
 #include "home.h"
 #include "mappings.h"
+#include "procfs.h"
 #include "rpc.h"
+#include "scratch.h"
 
 /* Advice of madvise that older headers lack. */
 enum {
@@ -68,17 +71,39 @@ static void clear(const struct mapping *m) {
 	}
 }
 
-static _Noreturn void refuse_shared_file(int fd) {
-	char link[32];
-	char path[200] = "";
-	snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-	HOME(SYS_readlink, (long)link, (long)path, sizeof path - 1);
-	refuse("it maps the file %s, which is open for writing, with MAP_SHARED", path);
+/* A source is the file of a mapping. */
+struct source {
+	int fd;
+	long offset;
+	uint64_t id; /* two files could have the same, which would only cause a refusal */
+	bool scratch;
+};
+
+static _Noreturn void refuse_file(int fd, const char *how) {
+	struct path path;
+	path_of(fd, &path);
+	refuse("it maps the file %s %s", path.text, how);
 }
 
-/* check_file returns 0 if a copy can stand in for a mapping of a file, or the error that the kernel would return. It refuses the
- * program if the mapping is valid, but needs the file itself. */
-static long check_file(int fd, int prot, int flags) {
+static bool is_readable(int prot) {
+	return prot & READ_WRITE;
+}
+
+/* check_second_mapping refuses two mappings of one file if one of them can change it, because the other would not show that. */
+static void check_second_mapping(const struct source *source) {
+	if (!source->scratch && !maps_scratch_files()) {
+		return;
+	}
+	const struct mapping *other = mapping_of_file(source->id);
+	if (other && (other->scratch || source->scratch)) {
+		refuse_file(source->fd, "twice, and at least once with MAP_SHARED while it is open for writing");
+	}
+}
+
+/* check_file completes a source. It returns 0 if a copy can stand in for a mapping of the file, or the error that the kernel
+ * would return. It refuses the program if the mapping is valid, but needs the file itself. */
+static long check_file(struct source *source, int prot, int flags) {
+	int fd = source->fd;
 	long mode = HOME(SYS_fcntl, fd, F_GETFL);
 	if (mode < 0) {
 		return mode;
@@ -105,9 +130,17 @@ static long check_file(int fd, int prot, int flags) {
 	}
 
 	/* Even a read-only mapping of such a descriptor could be made writable later. */
-	if (shared && read_write) {
-		refuse_shared_file(fd);
+	source->scratch = shared && read_write;
+	if (source->scratch && !is_scratch_file(fd)) {
+		refuse_file(fd, "with MAP_SHARED while it is open for writing; that works only for a file that the program has created "
+		                "in /dev/shm, and has not sent to another process");
 	}
+	if (source->scratch && ((flags & MAP_FIXED) || !is_readable(prot))) {
+		refuse_file(fd, "with MAP_SHARED, and with MAP_FIXED or PROT_NONE");
+	}
+
+	source->id = file.st_ino ^ (file.st_dev << 32);
+	check_second_mapping(source);
 	return 0;
 }
 
@@ -133,9 +166,18 @@ static const char *label_for(int flags) {
 	return (flags & MAP_ANONYMOUS) ? "memory from mmap" : "a mapped file";
 }
 
-/* map is mmap with valid arguments. MAP_FIXED can only replace pages that are in the table. */
-static long map(char *start, size_t size, int prot, int flags, int fd, long offset) {
-	bool file = !(flags & MAP_ANONYMOUS);
+static bool has_scratch_file(struct range range) {
+	for (const struct mapping *m = range.first; m < range.end; m++) {
+		if (m->scratch) {
+			return true;
+		}
+	}
+	return false;
+}
+
+/* map is mmap with valid arguments. source is NULL for anonymous pages. MAP_FIXED can only replace pages that are in the table.
+ */
+static long map(char *start, size_t size, int prot, int flags, const struct source *source) {
 	bool fixed = flags & MAP_FIXED;
 
 	if (!fixed) {
@@ -145,21 +187,28 @@ static long map(char *start, size_t size, int prot, int flags, int fd, long offs
 	if (!range.whole || range.first->from_malloc) {
 		refuse("it maps memory at an address of its own choice (MAP_FIXED at %p)", (void *)start);
 	}
+	if (has_scratch_file(range)) {
+		refuse("it replaces a part of a file's MAP_SHARED mapping with MAP_FIXED");
+	}
 
 	/* Rank 0 will write the file's contents to the pages. */
-	if (file) {
+	if (source) {
 		protect(range, READ_WRITE);
 	}
 	for (struct mapping *m = range.first; m < range.end; m++) {
 		if (fixed) {
 			clear(m);
 		}
-		m->file = file;
+		m->file = source != NULL;
+		m->file_id = source ? source->id : 0;
+		m->scratch = source && source->scratch;
 		m->shared = (flags & MAP_TYPE) != MAP_PRIVATE;
 		m->unmapped = false;
 	}
-	if (file) {
-		read_file_into(start, size, fd, offset);
+	if (source && source->scratch) {
+		map_scratch_file(start, size, source->fd, source->offset);
+	} else if (source) {
+		read_file_into(start, size, source->fd, source->offset);
 	}
 
 	long error = protect(range, prot);
@@ -169,18 +218,19 @@ static long map(char *start, size_t size, int prot, int flags, int fd, long offs
 static long mmap_locked(char *start, size_t size, const struct trap *t) {
 	int prot = (int)t->args[2];
 	int flags = (int)t->args[3];
-	int fd = (int)t->args[4];
-	long offset = t->args[5];
+	struct source source = {.fd = (int)t->args[4], .offset = t->args[5]};
 
-	return map(start, size, prot, flags, fd, offset);
+	if (flags & MAP_ANONYMOUS) {
+		return map(start, size, prot, flags, NULL);
+	}
+	long error = check_file(&source, prot, flags);
+	return error ? error : map(start, size, prot, flags, &source);
 }
 
 long on_mmap(struct trap *t) {
 	long *address = &t->args[0];
 	size_t size = (size_t)t->args[1];
-	int prot = (int)t->args[2];
 	int flags = (int)t->args[3];
-	int fd = (int)t->args[4];
 	size_t offset = (size_t)t->args[5];
 
 	int type = flags & MAP_TYPE;
@@ -197,12 +247,6 @@ long on_mmap(struct trap *t) {
 
 	if (!(flags & MAP_FIXED)) {
 		*address = 0; /* it is only a hint */
-	}
-	if (!(flags & MAP_ANONYMOUS)) {
-		long error = check_file(fd, prot, flags);
-		if (error) {
-			return error;
-		}
 	}
 	return run_locked(t, mmap_locked);
 }
@@ -229,6 +273,9 @@ static long mprotect_locked(char *start, size_t size, const struct trap *t) {
 	if (size > 0 && is_from_malloc(range, start, size)) {
 		return protect_blocks(start, size, prot);
 	}
+	if (has_scratch_file(range) && !is_readable(prot)) {
+		refuse("it makes a file's MAP_SHARED mapping unreadable with mprotect");
+	}
 	return range.whole ? protect(range, prot) : -ENOMEM;
 }
 
@@ -249,7 +296,7 @@ static bool grow_in_place(struct mapping last, size_t added) {
 	}
 
 	int flags = MAP_FIXED | MAP_ANONYMOUS | (last.shared ? MAP_SHARED : MAP_PRIVATE);
-	return map(last.end, added, last.prot, flags, -1, 0) == (long)last.end;
+	return map(last.end, added, last.prot, flags, NULL) == (long)last.end;
 }
 
 /* grow_by_copying replaces anonymous pages with a larger mapping, and returns its address. */
@@ -336,7 +383,7 @@ static long discard_locked(char *start, size_t size, const struct trap *t) {
 		if (m->shared && advice != MADV_REMOVE) {
 			continue;
 		}
-		if (!m->file) {
+		if (!m->file || m->scratch) {
 			clear(m);
 		} else if (m->prot & PROT_WRITE) {
 			refuse("it discards its changes to a mapped file with MADV_DONTNEED");
@@ -366,6 +413,14 @@ long on_madvise(struct trap *t) {
 		return 0;
 	}
 	return run_locked(t, discard_locked);
+}
+
+long on_msync(struct trap *t) {
+	uintptr_t start = (uintptr_t)t->args[0];
+	size_t size = (size_t)t->args[1];
+
+	save_scratch_files(start, start + size);
+	return 0;
 }
 
 /* The program may ask where its break is, but cannot move it. */

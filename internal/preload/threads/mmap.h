@@ -2,4 +2,4 @@
 #pragma once
 #include "trap.h"
 
-handler on_mmap, on_munmap, on_mprotect, on_mremap, on_madvise, on_brk;
+handler on_mmap, on_munmap, on_mprotect, on_mremap, on_madvise, on_msync, on_brk;

@@ -1,6 +1,9 @@
 /* Each handler here checks or changes the arguments of a call. It then refuses the call, or passes it to a kernel. */
 #include "process.h"
 #include "home.h"
+#include "procfs.h"
+#include "scratch.h"
+#include "terminal.h"
 
 #include <asm/prctl.h>
 #include <sys/prctl.h>
@@ -12,6 +15,7 @@ enum { SET_VMA = 0x53564d41 }; /* PR_SET_VMA, which older headers lack */
 /* on_open is for open and openat. It drops O_DIRECT, which only bypasses a cache, because a device must not access pages that
  * another rank can take away. */
 long on_open(struct trap *t) {
+	int directory = t->number == SYS_openat ? (int)t->args[0] : AT_FDCWD;
 	long *args = t->number == SYS_openat ? &t->args[1] : t->args; /* without the directory */
 	const char *path = (char *)args[0];
 	long *flags = &args[1];
@@ -22,7 +26,17 @@ long on_open(struct trap *t) {
 	}
 
 	*flags &= ~O_DIRECT;
-	return on_home(t);
+	long result = on_home(t);
+
+	if (result >= 0) {
+		note_opened_file(path, *flags, (int)result);
+		update_arguments(path, (int)result);
+	} else if (result == -EWOULDBLOCK) {
+		check_busy_file(directory, path);
+	} else if (result == -ENXIO) {
+		return open_terminal(directory, path, *flags);
+	}
+	return result;
 }
 
 long on_fcntl(struct trap *t) {

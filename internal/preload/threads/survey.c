@@ -1,5 +1,6 @@
 /* Reads /proc/self/maps, and decides how large the main thread's stack will be. */
 #include "survey.h"
+#include "procfs.h"
 #include "signals.h"
 
 #include <sys/resource.h>
@@ -146,4 +147,6 @@ void survey_memory(void) {
 		line = end + 1;
 	}
 	sys_munmap(text, size);
+
+	copy_arguments();
 }
