@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"dmalloc/internal/sys/caller"
 	"dmalloc/message"
 )
 
@@ -26,13 +25,12 @@ func (c *Call) enter() error {
 	// Fill in what the pools need to know of the request: who sends it, and how to interrupt it.
 	r := &c.request
 	r.conn = connectionIn(c.R.Context())
-	r.control = c.W.control
+	r.control = &c.W.control
 	r.caller.token = c.credential
 	if r.conn != nil {
 		r.caller.address = r.conn.address
 	}
 	c.W.request = r
-	c.R = c.R.WithContext(caller.With(c.R.Context(), (*httpCaller)(c))) // lets the node's client find out who it works for
 
 	tokensConfigured := len(*c.s.tokens.Load()) > 0
 	if tokensConfigured && !c.Route.needsToken() { // an unauthenticated caller must not hold any resource

@@ -29,9 +29,9 @@ type Call struct {
 	Route      *Route
 	W          *response
 	R          *http.Request
-	Vars       []string    // the values of the path's placeholders, in order
-	credential *credential // the request's token
-	Query      url.Values
+	Vars       []string      // the values of the path's placeholders, in order
+	credential *credential   // the request's token
+	Query      url.Values    // nil if the URL has no query
 	Timeout    time.Duration // from ?timeout=, or the route's default
 	sums       []checksum    // from the digest headers; the body must match them
 	keyed      Heap          // the first heap that was bound to the Idempotency-Key, for lookups; nil without a key
@@ -49,6 +49,10 @@ type Call struct {
 
 // parseQuery parses the query string, and refuses unknown and repeated parameters.
 func (c *Call) parseQuery() (err error) {
+	if c.R.URL.RawQuery == "" {
+		return c.setTimeout()
+	}
+
 	rt := c.Route
 	if c.Query, err = url.ParseQuery(c.R.URL.RawQuery); err != nil {
 		return message.Errorf(message.InvalidArgument, "invalid query string %s: %v", message.Quote(c.R.URL.RawQuery), err)
@@ -160,7 +164,7 @@ func (c *Call) Upload() *Upload {
 	limits := c.s.cfg.Limits
 	return &Upload{
 		from:    http.MaxBytesReader(c.W.w, c.R.Body, c.Route.bodyLimit(limits)),
-		control: c.W.control,
+		control: &c.W.control,
 		stall:   limits.Stall,
 		sums:    c.sums,
 		request: &c.request,

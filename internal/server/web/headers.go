@@ -31,7 +31,6 @@ func (c *Call) checkHeaders() error {
 	}
 
 	h := c.R.Header
-	where := c.Route.Method + " " + c.Route.Path
 	if err := c.checkConditions(); err != nil {
 		return err
 	}
@@ -49,12 +48,12 @@ func (c *Call) checkHeaders() error {
 	}
 	if v := h.Get("Content-Range"); v != "" && !c.Route.Ranged { // only a Ranged route accepts a part of its resource
 		return message.Errorf(message.InvalidArgument,
-			"%s does not accept a partial body (%s); nothing was changed", where, FormatHeader("Content-Range", v))
+			"%s does not accept a partial body (%s); nothing was changed", c.Route.label(), FormatHeader("Content-Range", v))
 	}
 
 	if !c.Route.Keyed && len(h.Values("Idempotency-Key")) > 0 { // the sender relies on deduplication
 		return message.Errorf(message.InvalidArgument,
-			"%s does not accept an Idempotency-Key: %s; send the request without the key", where, c.Route.Unkeyed)
+			"%s does not accept an Idempotency-Key: %s; send the request without the key", c.Route.label(), c.Route.Unkeyed)
 	}
 	if len(h.Values(ageHeader)) > 0 && len(h.Values("Idempotency-Key")) == 0 {
 		return message.Errorf(message.InvalidArgument,

@@ -93,11 +93,12 @@ func TooLarge(limit int64) error {
 
 // response is a ResponseWriter that records the status, and times out if the client stops reading (WEB2).
 type response struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-	stall   time.Duration
-	Status  int               // 0 until the header is sent
-	begin   func(http.Header) // adds headers just before they are sent; may be nil
+	w        http.ResponseWriter
+	control  http.ResponseController
+	stall    time.Duration
+	extended time.Time         // when the write deadline was last moved
+	Status   int               // 0 until the header is sent
+	begin    func(http.Header) // adds headers just before they are sent; may be nil
 
 	request        *request    // nil while no handler runs
 	protected      *connection // the connection that the request protects from eviction; may be nil
@@ -105,15 +106,23 @@ type response struct {
 }
 
 func newResponse(w http.ResponseWriter, stall time.Duration) *response {
-	a := &response{w: w, control: http.NewResponseController(w), stall: stall}
+	a := &response{w: w, control: *http.NewResponseController(w), stall: stall}
 	a.extend() // otherwise "100 Continue" would be written under the deadline of the connection's previous request
 	return a
 }
 
+// deadlinePrecision is how stale a write deadline may be. A short request then sets only one, which takes a timer operation, and
+// with HTTP/2 also a message to the connection's goroutine. It is far below the grace periods, so the deadline that has evicted a
+// request is always replaced.
+const deadlinePrecision = 10 * time.Millisecond
+
 // extend moves the write deadline. It allows twice the stall limit, because net/http drains an unread body before it responds.
 func (a *response) extend() (now time.Time) {
 	now = time.Now()
-	_ = a.control.SetWriteDeadline(now.Add(2 * a.stall)) // a test's recorder has no deadlines
+	if now.Sub(a.extended) >= min(deadlinePrecision, a.stall/10) {
+		a.extended = now
+		_ = a.control.SetWriteDeadline(now.Add(2 * a.stall)) // a test's recorder has no deadlines
+	}
 	return now
 }
 

@@ -84,20 +84,22 @@ func routes() []Route { return routesOf(newFeatures()) }
 
 func (rt *Route) isPlaceholder(segment string) bool { return strings.HasPrefix(segment, "{") }
 
-// match reports whether a path matches the route, and returns the values of the placeholders.
-func (rt *Route) match(segments []string) (vars []string, ok bool) {
-	if len(segments) != len(rt.segments) {
-		return nil, false
-	}
+// matches reports whether a path matches the route.
+func (rt *Route) matches(segments []string) bool {
+	return slices.EqualFunc(rt.segments, segments, func(want, got string) bool {
+		return want == got || (rt.isPlaceholder(want) && got != "")
+	})
+}
+
+// takeVars returns the values of the placeholders in a path that matches the route. It overwrites segments with them.
+func (rt *Route) takeVars(segments []string) []string {
+	vars := segments[:0]
 	for i, s := range rt.segments {
-		switch {
-		case rt.isPlaceholder(s) && segments[i] != "":
+		if rt.isPlaceholder(s) {
 			vars = append(vars, segments[i])
-		case s != segments[i]:
-			return nil, false
 		}
 	}
-	return vars, true
+	return vars
 }
 
 // bodyLimit returns the maximum size of a request's body (WEB3).
@@ -137,13 +139,15 @@ func (s *Server) find(method string, u *url.URL) (rt *Route, vars, allowed []str
 	}
 
 	for i := range s.routes {
-		rt := &s.routes[i]
-		vars, ok := rt.match(segments)
-		if !ok {
-			continue
+		if rt := &s.routes[i]; rt.matches(segments) && rt.Method == method {
+			return rt, rt.takeVars(segments), nil
 		}
-		if rt.Method == method {
-			return rt, vars, nil
+	}
+
+	for i := range s.routes {
+		rt := &s.routes[i]
+		if !rt.matches(segments) {
+			continue
 		}
 		allowed = append(allowed, rt.Method)
 		if rt.Method == http.MethodGet {

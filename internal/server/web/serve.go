@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/sys/spool"
+	"dmalloc/internal/sys/caller"
 	"dmalloc/message"
 )
 
@@ -27,6 +27,12 @@ type StatusError struct {
 
 func (f *StatusError) Error() string { return f.Text }
 
+// All responses share the values of these headers, so nothing may modify them.
+var (
+	noSniff = []string{"nosniff"}
+	noStore = []string{"no-store"}
+)
+
 // ServeHTTP answers one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
@@ -35,8 +41,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w = discarded{w}
 	}
 	a := newResponse(w, s.cfg.Limits.Stall)
-	a.Header().Set("X-Content-Type-Options", "nosniff")
-	a.Header().Set("Cache-Control", "no-store")
+	a.Header()["X-Content-Type-Options"] = noSniff
+	a.Header()["Cache-Control"] = noStore
 
 	var who *credential
 	rt, err := s.serve(a, r, &who)
@@ -57,9 +63,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serve validates a request and runs its handler. It returns the route, or nil if there is none, and sets caller once it has
-// accepted a token. A caller without a token does not learn which routes exist.
-func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Route, error) {
+// serve validates a request and runs its handler. It returns the route, or nil if there is none, and sets token once it has
+// accepted one. A caller without a token does not learn which routes exist.
+func (s *Server) serve(a *response, r *http.Request, token **credential) (*Route, error) {
 	method, preflight := s.isPreflight(r)        // in a CORS preflight, method is the one that the browser asks about
 	rt, vars, allowed := s.find(method, r.URL)   // if rt is nil, allowed has the methods that the path does accept
 	if err := s.sameSite(a, r, rt); err != nil { // WEB5
@@ -79,7 +85,7 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	if err != nil {
 		return nil, err
 	}
-	*caller = who
+	*token = who
 
 	// The profiler has no entry among the routes, and takes its own parameters. It needs the role admin, which is the default.
 	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
@@ -100,18 +106,20 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 		return nil, noSuchRoute(a, r, allowed)
 	}
 
-	// WithRestoreFence makes the request fail if a name that it has resolved is freed, or the heap is restored, before it uses
-	// the address. WithBudget limits the request's temporary files.
-	ctx := spool.WithBudget(client.WithRestoreFence(r.Context()), s.cfg.Spool)
 	c := &Call{
 		s:          s,
 		Route:      rt,
 		W:          a,
-		R:          r.WithContext(ctx),
 		Vars:       vars,
 		credential: who,
 		began:      time.Now(),
 	}
+	// WithRestoreFence makes the request fail if a name that it has resolved is freed, or the heap is restored, before it uses
+	// the address.
+	ctx := client.WithRestoreFence(r.Context())
+	ctx = caller.With(ctx, (*httpCaller)(c)) // lets the node's client find out who it works for
+	c.R = r.WithContext(ctx)
+
 	if err := c.authorize(); err != nil {
 		return rt, err
 	}

@@ -52,7 +52,7 @@ func newStats(routes []Route, g *gate, features []Feature, streams *streams) *st
 	return s
 }
 
-// label returns the route's name in metrics. The route may be nil.
+// label returns the route's name in metrics and messages. The route may be nil.
 func (rt *Route) label() string {
 	if rt == nil {
 		return noRoute

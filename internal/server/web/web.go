@@ -204,8 +204,9 @@ func New(cfg Config) (*Server, error) {
 		s.debug = profiles()
 	}
 
-	var base context.Context
-	base, s.end = context.WithCancel(wait.WithAllowance(context.Background(), cfg.Allowance))
+	base := wait.WithAllowance(context.Background(), cfg.Allowance)
+	base = spool.WithBudget(base, cfg.Spool) // limits the temporary files of all requests
+	base, s.end = context.WithCancel(base)
 	s.http = s.newHTTPServer(base)
 	return s, nil
 }
