@@ -134,6 +134,8 @@ func (c *conn) read() error {
 	next := nextFrame
 	if c.class == classBulk {
 		next = readFrame // Config.Chunk may retain the payload
+	} else if c.node == message.NoNode {
+		next = c.nextClientFrame
 	}
 
 	corked := false

@@ -112,19 +112,20 @@ func (c *conn) validate(f *frame) error {
 // inboundRequest holds a request and the address for its reply, so that each request needs only one allocation. It outlives the
 // frame and must not reference it.
 type inboundRequest struct {
-	c    *conn
-	id   uint64
-	src  message.NodeID   // the frame's source, to which the reply is routed; for a proxied request, the proxy
-	from message.NodeID   // the original sender; NoNode for a client
-	path []message.NodeID // the nodes that relayed the request, if it is traced
-	m    message.Message
+	c     *conn
+	id    uint64
+	src   message.NodeID   // the frame's source, to which the reply is routed; for a proxied request, the proxy
+	from  message.NodeID   // the original sender; NoNode for a client
+	path  []message.NodeID // the nodes that relayed the request, if it is traced
+	claim *largeClaim      // released by the final reply; usually nil
+	m     message.Message
 }
 
 // handleRequest decodes and authorizes a request, and passes it to Config.Handle. from is the original sender, NoNode for a
 // client.
 func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload []byte) error {
 	t := c.t
-	x := &inboundRequest{c: c, id: f.id, src: f.src, from: from}
+	x := &inboundRequest{c: c, id: f.id, src: f.src, from: from, claim: f.claim}
 	m := &x.m
 	if err := message.DecodeTo(m, payload); err != nil { // refuse the request, but keep the connection
 		t.count(malformedFrames)
@@ -193,6 +194,8 @@ func (x *inboundRequest) reply(a *message.Message) {
 	back := frame{kind: kindReply, src: c.t.cfg.Self, dst: x.src, id: x.id}
 	if a.Op == message.ALIVE {
 		back.kind = kindAlive
+	} else {
+		x.claim.release()
 	}
 	result, err := c.send(&back, &own)
 
@@ -287,6 +290,7 @@ func (c *conn) relay(f *frame) {
 		e = t.forward(&onward)
 	}
 	if e != nil && f.kind.expectsReply() {
+		f.claim.release()
 		c.sendOrClose(e.failureFrame(t.cfg.Self, f.src, f.id), nil)
 	}
 }
@@ -305,7 +309,7 @@ func (c *conn) proxy(f, onward *frame) *LinkError {
 	onward.kind = kindProxied
 	onward.prefix = []byte{byte(c.role)}
 	onward.payload = c.withCaller(f.payload) // states who the client is, if the role does not tell
-	client := &proxiedRequest{c: c, id: f.id, to: f.dst}
+	client := &proxiedRequest{c: c, id: f.id, to: f.dst, claim: f.claim}
 	_, e := t.sendRequest(onward, nil, pendingRequest{waiter: client})
 	if e != nil {
 		client.done()
@@ -365,15 +369,17 @@ func (c *conn) handleRelayFailure(f *frame) {
 
 // proxiedRequest is a client's request that this node has sent on under its own ID. It passes the replies back to the client.
 type proxiedRequest struct {
-	c    *conn
-	id   uint64 // the request's ID on the client's connection
-	to   message.NodeID
-	once sync.Once
+	c     *conn
+	id    uint64 // the request's ID on the client's connection
+	to    message.NodeID
+	claim *largeClaim // usually nil
+	once  sync.Once
 }
 
 // done stops counting the request toward its client's limit. Only the first call has an effect.
 func (r *proxiedRequest) done() {
 	r.once.Do(func() { r.c.numProxied.Add(-1) })
+	r.claim.release()
 }
 
 // mayOverstay reports whether the pending table may keep the request for longer than proxiedTimeout. It may if the client is

@@ -99,6 +99,8 @@
 //	TRANSPORT18 A slow link is not a silent peer. While a frame between a client and a node arrives in parts, the client gets a
 //	    sign of life for them, whichever side receives it (progress.go). A write fails only if the peer reads nothing at all
 //	    (socket.go).
+//	TRANSPORT19 Requests that are longer than any transaction of the guaranteed size share one budget of bytes for all clients.
+//	    Beyond it, a node discards such a request as it arrives, and replies Busy (large.go).
 //
 // The package knows nothing of Dragonboat or of the directory's rules, and never retries a request. Package client retries,
 // and package owner connects Dragonboat to the transport. Next: package owner.

@@ -93,10 +93,11 @@ type frame struct {
 	id        uint64
 	prefix    []byte // outgoing frames only: bytes that precede payload
 	payload   []byte
-	parts     [][]byte // outgoing frames only: bytes that follow payload; long parts are written without copying
-	relays    []byte   // the IDs of the nodes that relayed the frame, hopSize bytes each
-	pooled    *[]byte  // the pooled buffer that payload and relays point into, if any
-	transient bool     // payload and relays are valid only until the next frame is read
+	parts     [][]byte    // outgoing frames only: bytes that follow payload; long parts are written without copying
+	relays    []byte      // the IDs of the nodes that relayed the frame, hopSize bytes each
+	pooled    *[]byte     // the pooled buffer that payload and relays point into, if any
+	transient bool        // payload and relays are valid only until the next frame is read
+	claim     *largeClaim // what a client's large request holds of the node's budget for those (large.go); otherwise nil
 }
 
 // FrameError reports a malformed frame or a protocol violation.

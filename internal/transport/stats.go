@@ -17,14 +17,14 @@ const (
 	relayed
 	framesLost        // dropped by an injected fault
 	framesDropped     // Raft batches, one-way messages and relayed frames whose link was down or full
-	requestsRefused   // refused with Busy because a send queue was full
+	requestsRefused   // refused with Busy because a send queue, or the budget for large requests, was full
 	repliesDropped    // the request was no longer pending, or the connection had closed
 	unroutable        // no path, too many hops, or a loop
 	otherIncarnation  // Raft frames for or from another incarnation
 	malformedFrames   // invalid frames, which close the connection, and undecodable payloads
 	hellosRefused     // includes handshakes that timed out
 	handshakesEvicted // closed to make space for newer ones
-	slowClosed        // connections closed because the peer did not read
+	slowClosed        // connections closed because the peer did not read, or did not finish a large request
 	acceptErrors      // the accept loop continued after each
 	dials             // attempts
 	dialsFailed

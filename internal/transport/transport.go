@@ -152,6 +152,7 @@ type Transport struct {
 
 	batch       replyBatch   // see BatchReplies
 	numAccepted atomic.Int32 // accepted connections past the handshake, for Limits.Connections
+	largeBytes  atomic.Int64 // of the large requests that clients are sending, or that are being served (large.go)
 	counters    counterValues
 	links       [message.MaxNodes]atomic.Pointer[link] // by node ID; nil until first used
 	routes      atomic.Pointer[routes]                 // reroute computes them from nodes, edges and down
