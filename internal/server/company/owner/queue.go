@@ -12,8 +12,8 @@ import (
 // Limits for each queue, and for all queues of a node together. Beyond them, Do and Read reply Busy (OWNER4).
 const (
 	maxQueued      = 16384    // messages
-	maxQueuedBytes = 64 << 20 // bytes of data
-	maxQueuedAll   = 96 << 20 // bytes of data in all queues of a node
+	maxQueuedBytes = 64 << 20 // bytes, as queuedSize counts them
+	maxQueuedAll   = 96 << 20 // bytes in all queues of a node
 )
 
 // request is a queued message and the function that receives its reply.
@@ -23,6 +23,9 @@ type request struct {
 	at        time.Time    // when it was queued
 	stallMark stall.Moment // when it was queued, by the clock of Config.Stalls; 0 for a read
 }
+
+// queuedSize returns the bytes that m counts toward the limits of a queue. Its other fields are short.
+func queuedSize(m *message.Message) int { return len(m.Data) + len(m.NameChecks)*message.NameCheckSize }
 
 // queue implements group commit: it collects requests until a worker takes them as one batch, which becomes one Raft entry.
 //
@@ -42,7 +45,7 @@ type queue struct {
 	mu           sync.Mutex  // guards all fields
 	ready        sync.Cond   // wakes a worker that waits in take
 	items        []request   // the queued requests, oldest first
-	bytes        int         // of the data in items
+	bytes        int         // the queuedSize of items
 	inFlight     int         // the requests in all batches in flight; entries counts those batches
 	urgent       bool        // do not delay the next batch, for example because it has a SNAP; take clears it
 	policy       batchPolicy // decides in the normal mode; it never delays a batch if delayTimer is nil
@@ -91,18 +94,18 @@ func (q *queue) onDelayElapsed() {
 func (q *queue) put(r request) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.closed || len(q.items) >= maxQueued || q.bytes+len(r.m.Data) > maxQueuedBytes {
+	size := queuedSize(r.m)
+	if q.closed || len(q.items) >= maxQueued || q.bytes+size > maxQueuedBytes {
 		return false
 	}
-	size := int64(len(r.m.Data))
-	total := q.nodeBytes.Add(size)
+	total := q.nodeBytes.Add(int64(size))
 	if total > maxQueuedAll {
-		q.nodeBytes.Add(-size)
+		q.nodeBytes.Add(-int64(size))
 		return false
 	}
 
 	q.items = append(q.items, r)
-	q.bytes += len(r.m.Data)
+	q.bytes += size
 	q.urgent = q.urgent || r.m.Op == message.SNAP // a step of taking a heap snapshot, which the writers of all companies wait for
 	if q.delayTimer != nil {
 		q.policy.noteEnqueue(len(q.items), q.inFlight)
@@ -267,18 +270,18 @@ func (q *queue) take(buf []request) []request {
 	return buf
 }
 
-// nextBatch returns how many of the queued requests fit in one Raft entry, and the bytes of their data. The first request always
+// nextBatch returns how many of the queued requests fit in one Raft entry, and their queuedSize. The first request always
 // fits. q.mu is held.
 func (q *queue) nextBatch() (n, bytes int) {
 	entrySize := 0
 	for n < len(q.items) && n < message.MaxMessages {
 		m := q.items[n].m
 		// Estimate the encoded size, with 40 bytes for each block.
-		entrySize += messageOverhead + len(m.Data) + len(m.Blocks)*40 + len(m.NameChecks)*message.NameCheckSize
+		entrySize += messageOverhead + queuedSize(m) + len(m.Blocks)*40
 		if n > 0 && entrySize > message.MaxBatch {
 			break
 		}
-		bytes += len(m.Data)
+		bytes += queuedSize(m)
 		n++
 	}
 	return n, bytes
