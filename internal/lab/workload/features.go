@@ -116,7 +116,7 @@ func cellFeatures() []feature {
 			requests: []builder{
 				read, read, read, read,
 				remove, remove, onlyIf(isKey, putKey),
-				writeAll, writeAll, writeAll,
+				writeAll, writeAll, writeAll, onlyIf(isKey, writeOversized),
 				onlyIf(inMemory, swapGroup), onlyIf(inMemory, addToGroup),
 				fromFormat(message.UpdateFormat, onlyIf(isKey, incrementAll)),
 				addAtomically, addAtomically,

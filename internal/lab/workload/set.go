@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -57,6 +58,7 @@ type Set struct {
 	settings      message.Settings  // of the cluster
 	cluster       string            // its ID, which the HTTP clients name
 	clusterFormat atomic.Int64      // the cluster's current data format, which an upgrade raises
+	weighted      atomic.Bool       // company 1 took the data of others when clusterFormat was set, and so had higher limits
 	values        atomic.Uint64     // makes each written value unique
 	snapshots     atomic.Uint64     // numbers the snapshots
 
@@ -232,6 +234,7 @@ func (s *Set) Upgraded(ctx context.Context) error {
 	}
 
 	s.clusterFormat.Store(int64(d.Format()))
+	s.weighted.Store(packing.Weight(d, 1) > 1)
 	for _, r := range s.runs[first:] {
 		r.start()
 	}

@@ -127,6 +127,25 @@ func writeAll(r *run, c *cell, rng *rand.Rand) *request {
 	return r.transaction("write in a transaction", cells, op, client.Transaction{Do: changes})
 }
 
+// writeOversized is writeAll with more than the guaranteed size in one company, which only a company with a weight accepts. It
+// is expensive, so it usually declines.
+func writeOversized(r *run, c *cell, rng *rand.Rand) *request {
+	if !r.weighted.Load() || rng.IntN(10) > 0 {
+		return nil
+	}
+	cells := r.someCells(c, rng, func(*cell) bool { return true })
+	v := r.value()
+
+	const keyLength = 1000
+	absent := client.TxChange{Kind: client.TxRemove, Table: r.object, Key: fmt.Sprintf("%0*d", keyLength, v)}
+	padding := slices.Repeat([]client.TxChange{absent}, message.MaxTxBytes/keyLength+1)
+	t := client.Transaction{Do: append(r.writes(cells, v), padding...)}
+
+	q := r.transaction("write in an oversized transaction", cells, history.Op{Do: history.Write, Arg: v}, t)
+	q.refusals = map[message.Code]meaning{message.InvalidArgument: noEffect} // the weight falls when owners or hosts change
+	return q
+}
+
 func swapGroup(r *run, c *cell, _ *rand.Rand) *request {
 	cells := []*cell{c}
 	old := c.seen.value
