@@ -15,7 +15,9 @@ const (
 	versionWithFormat = 2
 	// versionWithTime is the version of a batch that also records the proposer's wall clock. A batch with neither has Version, 1.
 	versionWithTime = 3
-	maxFormat       = math.MaxUint16 // the largest cluster format that a batch may record
+	// versionWithWeight is the version of a batch that also records a weight above 1. Its time may be 0.
+	versionWithWeight = 4
+	maxFormat         = math.MaxUint16 // the largest cluster format that a batch may record
 )
 
 // Batch is the payload of one Raft entry: messages that were queued at the same time, in order of arrival.
@@ -32,6 +34,9 @@ type Batch struct {
 	// Now is the proposer's wall clock in Unix milliseconds. It is 0 unless a message has a TTL or a key may be overdue, and
 	// is recorded only together with Format.
 	Now uint64
+	// Weight is the factor by which the company's limits are multiplied for this entry, at most MaxWeight, because the company
+	// takes the data of others. It is recorded only from HostPackingFormat on, and only if it exceeds 1. Otherwise it decodes as 0.
+	Weight int
 }
 
 // AppendHead appends the batch's header to buf. The caller must then call AppendMessage count times.
@@ -39,6 +44,11 @@ func (b *Batch) AppendHead(buf []byte, count int) []byte {
 	switch {
 	case b.Format < RecordedFormat: // below format 6, the cluster's programs may be able to read only version 1
 		buf = append(buf, Version)
+	case b.Format >= HostPackingFormat && b.Weight > 1:
+		buf = append(buf, versionWithWeight)
+		buf = binary.AppendUvarint(buf, uint64(b.Format))
+		buf = binary.AppendUvarint(buf, b.Now)
+		buf = binary.AppendUvarint(buf, uint64(b.Weight))
 	case b.Now == 0:
 		buf = append(buf, versionWithFormat)
 		buf = binary.AppendUvarint(buf, uint64(b.Format))
@@ -109,26 +119,34 @@ const maxRetainedMessages = 1024
 // Read is like DecodeBatch, but the result is valid only until the next call of Read or Done.
 func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	d.Done()
-	if len(b) == 0 || b[0] < Version || b[0] > versionWithTime {
-		return nil, malformed("unsupported batch version: expected %d to %d", Version, versionWithTime)
+	if len(b) == 0 || b[0] < Version || b[0] > versionWithWeight {
+		return nil, malformed("unsupported batch version: expected %d to %d", Version, versionWithWeight)
 	}
 
 	r := reader{b: b[1:]}
-	var format, now uint64
+	var format, now, weight uint64
 	if b[0] >= versionWithFormat {
 		format = r.uvarint()
 		if format < RecordedFormat || format > maxFormat {
 			r.fail("invalid batch: version %d does not allow cluster format %d", b[0], format)
 		}
 	}
-	if b[0] == versionWithTime {
+	if b[0] >= versionWithTime {
 		now = r.uvarint()
-		if now == 0 || now > LastDeadline { // the latest time that a company can store
+		missing := now == 0 && b[0] == versionWithTime
+		if missing || now > LastDeadline { // the latest time that a company can store
 			r.fail("invalid batch: time %d is out of range", now)
+		}
+	}
+	if b[0] == versionWithWeight {
+		weight = r.uvarint()
+		if format < HostPackingFormat || weight < 2 || weight > MaxWeight {
+			r.fail("invalid batch: cluster format %d does not allow weight %d", format, weight)
 		}
 	}
 
 	d.batch = Batch{Format: int(format), Now: now, Messages: d.batch.Messages[:0]} // reuses the slice of the previous batch
+	d.batch.Weight = int(weight)
 	d.batch.Origin = r.uvarint()
 	d.batch.Number = r.uvarint()
 	d.batch.Term = r.uvarint()

@@ -107,11 +107,13 @@
 //	byte version, 1; varints origin, number, term, node+1, elapsed (ms), count; then each message as a byte string
 //	byte version, 2; varint cluster format, 6 or newer; then the same
 //	byte version, 3; varint cluster format, 6 or newer; varint time, not 0; then the same
+//	byte version, 4; varint cluster format, 9 or newer; varint time, or 0; varint weight, 2 to 8 (MaxWeight); then the same
 //
 // A leader collects the requests that arrive together into a batch, and proposes it as one entry. Clients never see batches. A
 // batch has one message, or up to 4 MiB (MaxBatch) and 8192 messages (MaxMessages).
 //
 //   - The cluster format selects the rules by which the entry is applied. Version 1 selects the rules of formats 3 to 5.
+//   - The weight multiplies the limits of a company that takes the data of others on its hosts. It is 1 in versions 1 to 3.
 //   - Origin and number let the proposer recognize its own batch.
 //   - Node is the proposer, and term is the term in which it was the leader.
 //   - Elapsed is the time since the same leader's previous batch. It drives the company's clock, which advances only through the
@@ -120,7 +122,7 @@
 // In a batch, the epoch of a message is 0, except that a CHANGE, PREPARE, BATCH or PAGEOUT has the proposer's
 // Directory.VersionFloor there.
 //
-// Time is the proposer's wall clock in Unix milliseconds, by which keys expire (section 17). A leader uses version 3 only if a
+// Time is the proposer's wall clock in Unix milliseconds, by which keys expire (section 17). A leader records it only if a
 // message has a TTL or a key may be overdue.
 //
 // # 4. Exactly once
@@ -353,8 +355,7 @@
 //	         reply's value is the number of bytes written back
 //
 //	from the holder to the leader
-//	LEASE    as above, with final, value and, if writes may be buffered, the flag WriteBack. From format 9 on,
-//	         index multiplies the company's limit on leases, if the company takes the data of several
+//	LEASE    as above, with final, value and, if writes may be buffered, the flag WriteBack
 //	RELEASE  ends the lease with token or, without a token, all leases of node final in its sessions up to value
 //
 //	from the leader

@@ -56,6 +56,7 @@ func (n *Node) openLog() (err error) {
 		Held:         n.faults.held.Load(),
 		Format:       func() int { return max(stored, n.directory.Load().Format()) },
 		VersionFloor: func() uint64 { return n.directory.Load().VersionFloor },
+		Weight:       n.packer.Weight,
 		IncarnationOf: func(id message.NodeID) uint64 {
 			return cmp.Or(n.directory.Load().Node(id), &message.Node{}).Incarnation
 		},

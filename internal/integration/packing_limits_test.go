@@ -154,6 +154,22 @@ func TestTableOfAReleasedClientIsNotPackedByHosts(t *testing.T) {
 	})
 }
 
+// The test lowers the number of clients that a company remembers. Only the leader's entries can tell it its weight.
+func TestPackedCompanyRemembersTheRepliesOfFive(t *testing.T) {
+	const remembered = 8
+	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
+		a := ok(h.Malloc(t.Context(), 8))(t).Address
+		add := func(key byte) uint64 { return ok(h.Idempotent(message.ClientID{1, key}).FetchAdd(t.Context(), a, 1))(t) }
+		first := add(0)
+		for key := range byte(4 * remembered) {
+			add(1 + key)
+		}
+		if again := add(0); again != first {
+			t.Errorf("the retry returned %d, want %d", again, first)
+		}
+	}, func(s *message.Settings) { s.Thresholds.RetryRecords = remembered })
+}
+
 // A node may use fewer leases in a company than the company can have. Package company tests that higher limit.
 func TestPackedCompanyTakesTheLeasesOfFive(t *testing.T) {
 	slow.Skip(t)

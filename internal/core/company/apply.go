@@ -95,6 +95,7 @@ type Applied struct {
 	NoWaiter      bool              // set by the caller: no client waits here, so results may omit what only a reply needs
 	Keys          []KeyChange       // in order of occurrence
 	MoreKeys      bool              // Keys is incomplete, because the entry changed more keys than the watchers' feed can hold
+	Weight        int               // multiplies the company's limits during the entry (PACKING4); at least 1
 }
 
 // entry is the Raft entry that is being applied.
@@ -232,11 +233,14 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	// 7 does so for requests that state their Attempt, and format 8 can do so for the others too, by client ID.
 	c.clients.format7 = c.clients.format7 || b.Format >= message.AttemptFormat
 	c.clients.byClient = b.Format >= message.ClientTombstonesFormat
+	weight := max(b.Weight, 1)
+	c.clients.setWeight(weight)
 	c.clients.expire(c.clock)
 	c.ended.expire(c.clock) // the transactions that have ended
 
 	a.reset(len(b.Messages))
 	a.Index = index
+	a.Weight = weight
 	if c.freeze.until != 0 && c.clock >= c.freeze.until { // a freeze for a snapshot ends at its deadline: HOLD4
 		c.freeze = writeFreeze{}
 		a.FreezeChanged = true

@@ -21,7 +21,7 @@ const (
 	// baseRequestWork is the work that one request may cause in addition to checking the whole company twice.
 	baseRequestWork = 64 << 20
 	// largeRequestWork replaces it from format 8 on. A packed cluster (docs/design/membership.md) fills one company before it uses
-	// the next, so one company must accept what would otherwise be spread over three.
+	// the next, so one company must accept what would otherwise be spread over three. The company's weight multiplies it.
 	largeRequestWork = 3 * baseRequestWork
 	// keyWork is the work of hashing one key of a range.
 	keyWork = 128
@@ -62,7 +62,7 @@ func (c *Company) checkBudget(e *entry, items []message.Item) (uint64, *Result) 
 		base = largeRequestWork
 	}
 	wholeCompany := c.used + keyWork*uint64(c.tables.keys.Len()) // the work of checking all bytes and keys
-	limit := base + 2*wholeCompany
+	limit := base*uint64(e.Weight) + 2*wholeCompany
 	if work > limit {
 		return 0, wrong("the transaction checks %s in company %s, and the limit is %s; nothing was done, read each byte and key only once, or use several transactions",
 			message.SizeText(work), c.cfg.ID, message.SizeText(limit))

@@ -22,7 +22,8 @@ import (
 const (
 	// MaxWindow is how many requests a client may have outstanding. Further ones are refused with Busy.
 	MaxWindow = 1 << 16
-	// MaxClients is how many clients are remembered. Beyond it, the least recently used one is evicted.
+	// MaxClients is how many clients are remembered. Beyond it, the least recently used one is evicted. The company's weight
+	// multiplies this limit and the next.
 	MaxClients = 1 << 16
 	// MaxStoredReplies limits the stored replies of all clients together. Beyond it, the least recently used client is evicted.
 	MaxStoredReplies = 1 << 20
@@ -58,7 +59,8 @@ type clients struct {
 	lru        *list.List                         // least recently used first
 	replyCount int                                // over all clients
 
-	// ApplyTo sets format7 and byClient from the format of each entry.
+	// ApplyTo sets format7, byClient and weight from each entry.
+	weight   int         // multiplies the limits (PACKING4)
 	format7  bool        // an entry of format 7 was applied, so evictions are recorded
 	limit    int         // the configured number of clients, which applies from format 7 on if it is below MaxClients
 	byClient bool        // format 8: a sender that states no Attempt can leave a tombstone for its client ID (EVICTED6)
@@ -66,14 +68,22 @@ type clients struct {
 }
 
 func newClients(limit int) clients {
-	return clients{byID: map[message.ClientID]*list.Element{}, lru: list.New(), limit: limit}
+	// Until the first entry, the weight is the largest, so that loading a snapshot evicts nothing.
+	return clients{byID: map[message.ClientID]*list.Element{}, lru: list.New(), limit: limit, weight: message.MaxWeight}
+}
+
+// setWeight sets the factor for the limits on clients, replies and tombstones. If it falls, the table stops growing, and shrinks
+// as its entries expire. Only the replies are cut back at once.
+func (s *clients) setWeight(weight int) {
+	s.weight = weight
+	s.evicted.Weight = weight
 }
 
 // touch marks a client as most recently used, adding it if necessary, and returns its window for writing.
 func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
 	e, ok := s.byID[id]
 	if !ok {
-		full := len(s.byID) >= MaxClients || (s.format7 && len(s.byID) >= s.limit)
+		full := len(s.byID) >= s.weight*MaxClients || (s.format7 && len(s.byID) >= s.weight*s.limit)
 		if full {
 			s.evict(s.lru.Front(), clock)
 		}
@@ -121,7 +131,7 @@ func (s *clients) store(w *replyWindow, a storedReply) {
 	s.replyCount += w.replies.len() - before
 
 	// Evict the least recently used clients, but never the one that was just touched. Its lastSeen is the present clock.
-	for s.replyCount > MaxStoredReplies && s.lru.Len() > 1 {
+	for s.replyCount > s.weight*MaxStoredReplies && s.lru.Len() > 1 {
 		s.evict(s.lru.Front(), s.lru.Back().Value.(*client).lastSeen)
 	}
 }

@@ -136,7 +136,7 @@ func (c *Company) checkTerm(m *message.Message) *Result {
 
 // grant applies LEASE, which asks for the pages of m.Size bytes at m.Address. The bytes must be within one block, so every leased
 // page has live data. Size 0 means the rest of the block. m.Final is the node that will hold the lease, m.Value is its session,
-// and m.Length is the duration in milliseconds. m.Index is the company's weight (PACKING4), or 0 for 1.
+// and m.Length is the duration in milliseconds.
 func (c *Company) grant(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
@@ -175,13 +175,8 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 		want.Length = message.DefaultLease
 	}
 
-	weight := uint64(1)
-	if e.format >= message.HostPackingFormat {
-		weight = m.Index
-	}
-
 	// The attempt can also end leases, such as those of the node's earlier sessions. They are reported even if it fails.
-	out := c.leases.GrantWeighted(e.index, want, weight)
+	out := c.leases.GrantWeighted(e.index, want, e.Weight)
 	for _, l := range out.Ended {
 		e.Leases = append(e.Leases, LeaseEvent{Lease: l, Ended: true, Message: e.message})
 	}

@@ -53,7 +53,7 @@ func TestChecksumCoversLeases(t *testing.T) {
 	}
 }
 
-// A company that takes the data of two has the leases of two (PACKING4), also after a Raft snapshot, but only in a new format.
+// A company that takes the data of two has the leases of two (PACKING4), also after a Raft snapshot.
 func TestWeightRaisesTheLimitOnLeases(t *testing.T) {
 	slow.Skip(t)
 	const holders = 512
@@ -68,19 +68,9 @@ func TestWeightRaisesTheLimitOnLeases(t *testing.T) {
 		}
 	}
 
-	for _, x := range []struct {
-		format int
-		weight uint64
-		want   message.Code
-	}{
-		{message.HostPackingFormat, 0, message.Busy},
-		{message.HostPackingFormat - 1, 2, message.Busy},
-		{message.HostPackingFormat, 2, message.Done},
-	} {
-		m := leaseOf(holders, a, 0)
-		m.Index = x.weight
-		if r := d.doIn(x.format, m); r.Code != x.want {
-			t.Errorf("one more lease in format %d with weight %d: %s, want %s", x.format, x.weight, r.Code, x.want)
+	for weight, want := range []message.Code{message.Busy, message.Busy, message.Done} {
+		if r := d.doWeighted(weight, leaseOf(holders, a, 0)); r.Code != want {
+			t.Errorf("one more lease with weight %d: %s, want %s", weight, r.Code, want)
 		}
 	}
 	d.reload(t)

@@ -261,7 +261,7 @@ func (r record) validInSnapshot() bool {
 
 // loadClients reads the deduplication table: the clients, least recently used first, each with its stored replies.
 func (c *Company) loadClients(r *reader, version uint64) {
-	for range r.num(MaxClients, "number of clients") {
+	for range r.num(message.MaxWeight*MaxClients, "number of clients") {
 		var id message.ClientID
 		r.bytes(id[:])
 		lastSeen := r.num(c.clock, "clock of a client")
@@ -284,8 +284,8 @@ func (c *Company) loadClients(r *reader, version uint64) {
 				r.fail("the replies for client %s are out of order", id)
 			}
 			c.customAcks = c.customAcks || answer.Acks != message.AcksDefault
-			if r.err == nil && c.clients.replyCount == MaxStoredReplies {
-				r.fail("more than %d stored replies", MaxStoredReplies)
+			if r.err == nil && c.clients.replyCount == message.MaxWeight*MaxStoredReplies {
+				r.fail("more than %d stored replies", c.clients.replyCount)
 			}
 			if r.err != nil {
 				return

@@ -5,8 +5,8 @@ import "dmalloc/message"
 const (
 	// MaxLeases is the most leases that a company can have for its own data.
 	MaxLeases = 1 << 16
-	// MaxWeighted is the most that it can have if it takes the data of all other companies too.
-	MaxWeighted = message.MaxCompany * MaxLeases
+	// MaxWeighted is the most that it can have if it takes the data of other companies too.
+	MaxWeighted = message.MaxWeight * MaxLeases
 	// MaxPage is the number of pages in a window. Leases cover only pages below it.
 	MaxPage = message.WindowSize / message.PageSize
 )

@@ -64,7 +64,7 @@ const MaxConflicts = 256
 func (t *Table) Grant(index uint64, want Lease) Outcome { return t.GrantWeighted(index, want, 1) }
 
 // GrantWeighted is Grant for a company that takes the data of weight companies, and may have as many leases as they could.
-func (t *Table) GrantWeighted(index uint64, want Lease, weight uint64) Outcome {
+func (t *Table) GrantWeighted(index uint64, want Lease, weight int) Outcome {
 	if !want.valid() {
 		return Outcome{Code: message.InvalidArgument}
 	}
@@ -106,8 +106,7 @@ func (t *Table) GrantWeighted(index uint64, want Lease, weight uint64) Outcome {
 	if out.Code != message.Done {
 		return out
 	}
-	limit := MaxLeases * int(min(max(weight, 1), message.MaxCompany))
-	if t.Len()-len(own) >= limit {
+	if t.Len()-len(own) >= weight*MaxLeases {
 		out.Code = message.Busy
 		return out
 	}

@@ -18,7 +18,7 @@ const (
 	maxPolls        = 1024                   // waiting long polls per node; further ones get Busy
 	maxPollWait     = 10 * time.Second       // longest wait of one poll
 	feedIdleTimeout = 15 * time.Second       // after the last poll, a feed is closed
-	maxFeedBytes    = 8 << 20                // per company; the oldest changes are evicted
+	maxFeedBytes    = 8 << 20                // per company, times its weight; the oldest changes are evicted
 	maxFeedEdit     = 64 << 10               // a longer edit is omitted, and watchers read the value instead
 	feedRowOverhead = 64                     // bytes of memory per change, besides its encoding
 	confirmTimeout  = 700 * time.Millisecond // for a majority to confirm that a poll has missed no change
@@ -61,6 +61,7 @@ type feed struct {
 	last       uint64        // index of the last applied entry
 	rows       []feedChange  // in the order of their indexes; the changes of one entry share an index
 	bytes      int           // the sum of their sizes
+	weight     int           // of the company, at the last entry; 0 counts as 1
 	lastPolled time.Time     // set by subscribe, and read by closeIdle
 	changed    chan struct{} // closed by the next change; nil while nobody waits
 	closed     bool          // the feed was replaced or removed
@@ -189,6 +190,7 @@ func (f *feed) recordEntry(a *company.Applied) {
 		return // applied before the feed started
 	}
 	f.last = a.Index
+	f.weight = a.Weight
 	if a.MoreKeys {
 		// The entry changed more keys than it lists. Discard the buffer, so that earlier cursors are reported as lost.
 		f.begin = a.Index
@@ -224,7 +226,7 @@ func (f *feed) push(r *message.FeedRow, full []byte) {
 	f.rows = append(f.rows, x)
 	f.bytes += x.size()
 
-	for f.bytes > cmp.Or(f.limits.bytes, maxFeedBytes) {
+	for f.bytes > max(f.weight, 1)*cmp.Or(f.limits.bytes, maxFeedBytes) {
 		f.begin = f.rows[0].index
 		f.renewals = nil // a watcher could use them only together with all later changes
 		f.bytes -= f.rows[0].size()

@@ -32,10 +32,10 @@ import (
 //	low byte        the hash of the caller (CallerOf), or Timed; ID%callers extracts it, and it selects the tombstone's queue
 
 const (
-	// MaxTombstones bounds a Set to about 12 MiB.
+	// MaxTombstones bounds a Set to about 12 MiB, times its Weight.
 	MaxTombstones = 1 << 18
 	// MaxEncoded bounds the result of Append.
-	MaxEncoded = headSize + MaxTombstones*tombstoneSize
+	MaxEncoded = headSize + message.MaxWeight*MaxTombstones*tombstoneSize
 
 	// lifetime is how long replies and tombstones are kept, in milliseconds.
 	lifetime = uint64(message.ClientExpiry / 1e6)
@@ -131,6 +131,8 @@ type Set struct {
 	Keys     Horizon // of the tombstones that have been evicted or have expired, except the Timed ones; pop advances it
 	Recovery Horizon // of the replies that the last recovery may have lost; the company sets it when it is recovered
 
+	Weight int // multiplies MaxTombstones; 0 counts as 1; it is not encoded, so the table sets it before it calls Add
+
 	// queues has the tombstones of each caller, oldest first. A queue is only appended to and cut at the front, so clones can
 	// share its array. queues and byKey are nil while there are no tombstones.
 	queues [][]tombstone
@@ -148,7 +150,7 @@ func (s *Set) Add(a message.Attempt, used, clock uint64) {
 		return
 	}
 
-	if s.count == MaxTombstones {
+	if s.count >= max(s.Weight, 1)*MaxTombstones {
 		s.pop(s.callerToEvict())
 	}
 	s.push(tombstone{key: a.Key, used: used, attempt: a.ID})

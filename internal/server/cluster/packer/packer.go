@@ -16,10 +16,11 @@ import (
 	"dmalloc/message"
 )
 
-// In a packed cluster, a set of companies shares the same hosts, and clients fill them one after another. The service does two
+// In a packed cluster, a set of companies shares the same hosts, and clients fill them one after another. The service does three
 // independent things for that:
 //
 //   - It adds hints to the replies to allocations (Answered). The hooks applied and learn collect them beforehand.
+//   - It tells the leaders their companies' weights, which they record in each entry (Weight).
 //   - It watches the load (tick, load). If one leader is the bottleneck, it widens the cluster: it has the directory put one more
 //     company of each set to use, so that allocations spread over more leaders.
 
@@ -41,10 +42,17 @@ type Service struct {
 	cpu      cgroup.CPU // the processors' times at that measurement; zero if no company was busy
 }
 
+// cachedWeight is the result of packing.Weight for one directory.
+type cachedWeight struct {
+	directory *message.Directory
+	weight    int
+}
+
 // tally is what the service keeps for one company.
 type tally struct {
-	free     atomic.Uint64 // the largest allocation that fitted after this node's last proposal; read by Answered
-	requests atomic.Uint64 // served since the last measurement
+	free     atomic.Uint64                // the largest allocation that fitted after this node's last proposal; read by Answered
+	requests atomic.Uint64                // served since the last measurement
+	weight   atomic.Pointer[cachedWeight] // nil until Weight is called
 
 	// Only tick uses these.
 	applying time.Duration // the total time that the replica had spent applying entries at the last measurement
@@ -59,6 +67,18 @@ func New(host service.Host, readCPU func() cgroup.CPU) *Service {
 // Service returns the hooks.
 func (s *Service) Service() service.Service {
 	return service.Service{Name: "packer", Applied: s.applied, Learn: s.learn, Tick: s.tick}
+}
+
+// Weight returns packing.Weight for the node's directory. It is cheap enough to be called for each entry.
+func (s *Service) Weight(id message.CompanyID) int {
+	d := s.host.Directory()
+	cache := &s.companies[id].weight
+	known := cache.Load()
+	if known == nil || known.directory != d {
+		known = &cachedWeight{directory: d, weight: packing.Weight(d, id)}
+		cache.Store(known)
+	}
+	return known.weight
 }
 
 // applied runs after each entry, and notes the company's free space for Answered. If Answered read the state itself, each reply

@@ -83,6 +83,8 @@ type Config struct {
 	// Settings.Version.
 	Format       func() int
 	VersionFloor func() uint64 // returns Directory.VersionFloor, which entries record (see encodeEntry); the default returns 0
+	// Weight returns the factor for a company's limits, which entries record. The default returns 1.
+	Weight func(message.CompanyID) int
 	// BatchReplies runs a function that replies to many requests, so that the replies can be sent together. The default just calls
 	// it.
 	BatchReplies func(func())
@@ -175,6 +177,9 @@ func (cfg *Config) setDefaults() {
 	}
 	if cfg.VersionFloor == nil {
 		cfg.VersionFloor = func() uint64 { return 0 }
+	}
+	if cfg.Weight == nil {
+		cfg.Weight = func(message.CompanyID) int { return 1 }
 	}
 	if cfg.BatchReplies == nil {
 		cfg.BatchReplies = func(answer func()) { answer() }

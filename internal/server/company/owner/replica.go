@@ -235,7 +235,7 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 	}
 
 	full := fmt.Sprintf("the queue of company %s is full", r.ID)
-	if q.nodeBytes.Load()+int64(len(m.Data)) > maxQueuedAll {
+	if q.nodeBytes.Load()+int64(queuedSize(m)) > maxQueuedAll {
 		full = "the queues of all companies on this node are full"
 	}
 	reply(m.Answer(message.Busy, full+"; nothing was changed; try again"))
@@ -282,6 +282,7 @@ func (r *Replica) propose(batch []request) {
 		Elapsed: r.elapsed(begin),
 		Format:  r.host.cfg.Format(),
 		Now:     r.stamp(l, batch),
+		Weight:  r.host.cfg.Weight(r.ID),
 	}
 	entry, err := encodeEntry(&b, batch, r.host.cfg.VersionFloor())
 	if err != nil { // cannot happen for messages that were decoded from the network

@@ -292,7 +292,6 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 
 	weight := packing.Weight(h.host.Directory(), m.Company)
 	if weight > 1 {
-		q.Index = uint64(weight)
 		h.cache.SetWeight(m.Company, weight)
 	}
 
