@@ -47,8 +47,8 @@ type conn struct {
 	release *Release     // whether a client is from before format 6; nil until it has been probed; owned by the reader
 	layouts *LayoutProbe // whether it is from before format 8, and lacks register layouts; nil unless the peer is a client
 
-	gotReply bool         // set by dispatch if the current batch of incoming frames included a reply; owned by the reader
-	since    atomic.Int64 // a stall.Moment: every unread request arrived after it (TRANSPORT9); only for accepted connections
+	manyCallers bool         // a reply of the current batch of frames found several requests in flight; owned by the reader
+	since       atomic.Int64 // a stall.Moment: every unread request arrived after it (TRANSPORT9); only for accepted connections
 
 	// A client uses these fields for a connection through which a node relays its requests (fallback.go).
 	roundTrip   time.Duration // how long ping took
@@ -142,8 +142,8 @@ func (c *conn) read() error {
 	for {
 		// The next read may block, so send the output of the batch first.
 		if corked && !frameBuffered(r) {
-			if c.gotReply {
-				c.gotReply = false
+			if c.manyCallers {
+				c.manyCallers = false
 				runtime.Gosched() // let the callers queue their next requests, so that they share one write
 			}
 			corked = false

@@ -66,7 +66,11 @@ func (c *conn) dispatch(f *frame) error {
 			w.alive(*f)
 		}
 	case kindReply, kindChunkAck:
-		c.gotReply = true // tells the connection's reader to let the callers queue their next requests before it writes
+		// The reader yields to the callers before it writes, so that their next requests share one write. A lone caller has
+		// nobody to share with, and writes its next request itself, which saves a goroutine switch.
+		if c.queue.inFlight.Load() > 1 {
+			c.manyCallers = true
+		}
 		t.link(f.src).noteReply()
 		if w, ok := t.pending.take(f.id, f.src); ok {
 			w.reply(*f)
