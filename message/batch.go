@@ -35,7 +35,7 @@ type Batch struct {
 	// is recorded only together with Format.
 	Now uint64
 	// Weight is the factor by which the company's limits are multiplied for this entry, at most MaxWeight, because the company
-	// takes the data of others. It is recorded only from HostPackingFormat on, and only if it exceeds 1. Otherwise it decodes as 0.
+	// takes the data of others. It is recorded only from HostPackingFormat on and above 1, and otherwise decodes as 0.
 	Weight int
 }
 

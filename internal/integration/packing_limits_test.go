@@ -159,7 +159,9 @@ func TestPackedCompanyRemembersTheRepliesOfFive(t *testing.T) {
 	const remembered = 8
 	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
 		a := ok(h.Malloc(t.Context(), 8))(t).Address
-		add := func(key byte) uint64 { return ok(h.Idempotent(message.ClientID{1, key}).FetchAdd(t.Context(), a, 1))(t) }
+		add := func(key byte) uint64 {
+			return ok(h.Idempotent(message.ClientID{1, key}).FetchAdd(t.Context(), a, 1))(t)
+		}
 		first := add(0)
 		for key := range byte(4 * remembered) {
 			add(1 + key)

@@ -16,8 +16,10 @@ import (
 // budget, from their first byte to their final reply (TRANSPORT19).
 
 const (
+	// guaranteedSize is the most that the items and name checks of a transaction of the guaranteed size take.
+	guaranteedSize = message.MaxTxBytes + message.MaxTxItems*message.NameCheckSize
 	// maxOrdinaryFrame holds any request with a transaction of the guaranteed size. A longer frame is large.
-	maxOrdinaryFrame = maxMessageFrame - (message.MaxWeight-1)*(message.MaxTxBytes+message.MaxTxItems*message.NameCheckSize)
+	maxOrdinaryFrame = maxMessageFrame - (message.MaxWeight-1)*guaranteedSize
 	// largeBudget is the total size of a node's large requests. A replica's queue could not take more than two of the longest.
 	largeBudget = 2 * maxMessageFrame
 	// maxClaimTime ends the claim of a request that has arrived, but is never answered. No handler waits that long.

@@ -21,6 +21,6 @@ func TestNameChecksCountTowardTheQueue(t *testing.T) {
 		t.Errorf("the queue accepted %d requests, want %d", accepted, want)
 	}
 	if n, bytes := q.nextBatch(); n != 1 || int64(bytes*accepted) != nodeBytes.Load() {
-		t.Errorf("the next batch has %d requests and %d of the %d bytes, want one request with its share", n, bytes, nodeBytes.Load())
+		t.Errorf("a batch has %d requests and %d of %d bytes, want one request with its share", n, bytes, nodeBytes.Load())
 	}
 }

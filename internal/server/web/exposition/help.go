@@ -139,7 +139,7 @@ var Help = map[string]string{
 
 	"dmalloc_transport_connections_closed_total":            "Connections closed.",
 	"dmalloc_transport_connections_opened_total":            "Connections opened, both inbound and outbound.",
-	"dmalloc_transport_connections_slow_closed_total":       "Connections closed because the peer stopped reading, or stalled in a large request.",
+	"dmalloc_transport_connections_slow_closed_total":       "Connections closed because the peer stopped reading or sending.",
 	"dmalloc_transport_dials_failed_total":                  "Failed attempts to connect to other nodes.",
 	"dmalloc_transport_dials_total":                         "Attempts to connect to other nodes.",
 	"dmalloc_transport_frames_in_total":                     "Messages received from nodes and clients.",
