@@ -1,5 +1,6 @@
 /* Each handler here checks or changes the arguments of a call. It then refuses the call, or passes it to a kernel. */
 #include "process.h"
+#include "buffers.h"
 #include "home.h"
 #include "procfs.h"
 #include "scratch.h"
@@ -21,7 +22,7 @@ long on_open(struct trap *t) {
 	long *flags = &args[1];
 
 	static const char own_thread[] = "/proc/thread-self";
-	if (rank != 0 && path && strncmp(path, own_thread, sizeof own_thread - 1) == 0) {
+	if (rank != 0 && path_size(path) > 0 && strncmp(path, own_thread, sizeof own_thread - 1) == 0) {
 		refuse("it opens %.100s, which exists only for the threads of rank 0", path);
 	}
 

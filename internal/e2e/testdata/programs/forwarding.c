@@ -117,6 +117,7 @@ static void *pass_bad_pointers(void *unused) {
 	assert(read(fds[0], forbidden - 3, 100) == 3 && memcmp(forbidden - 3, "abc", 3) == 0);
 	FAILS(access(forbidden - 3, F_OK), EFAULT);
 	FAILS(access(unmapped, F_OK), EFAULT);
+	FAILS(open(forbidden, O_RDONLY), EFAULT);
 	assert(access(strcpy(forbidden - 2, "/"), F_OK) == 0);
 
 	char long_path[2 * PAGE] = "";
