@@ -68,7 +68,9 @@
 //	buffers      the table of the buffers that travel with a system call
 //	callee       making the system calls that other ranks send
 //
-//	trap        the program's system calls: what a handler gets (a header only)
+//	trap        the program's system calls: what a handler gets, and how a signal interrupts it
+//	stacks      the stacks of handlers, and signal frames
+//	routing     signals to the whole process
 //	thread      the IDs and the end of the program's threads
 //	machines    the ranks' processors
 //	placement   the rank of a new thread

@@ -15,14 +15,12 @@
 #include "image.h"
 #include "machines.h"
 #include "placement.h"
+#include "routing.h"
 #include "rpc.h"
-#include "signals.h"
 #include "survey.h"
 #include "thread.h"
 #include "waiting.h"
 #include "worker.h"
-
-#define SIGNAL_CHECK (SECOND / 10) /* how often rank 0 looks for signals that none of its own threads takes */
 
 enum { PARK_CHECK_MICROSECONDS = 50 }; /* how often the dispatcher looks whether the first thread has parked */
 
@@ -71,11 +69,11 @@ static _Noreturn void dispatch_on_rank_0(void) {
 	}
 	machines_compare();
 	placement_start();
+	routing_start();
 	store_and_wake(&first_thread_state, RELEASED);
 
 	for (;;) {
-		rpc_dispatch(SIGNAL_CHECK);
-		forward_signals();
+		rpc_dispatch(0);
 	}
 }
 

@@ -5,7 +5,7 @@
 #include "descriptors.h"
 #include "mailbox.h"
 #include "rpc.h"
-#include "signals.h"
+#include "trap.h"
 
 #include <poll.h>
 
@@ -95,15 +95,6 @@ static void watch_signals(struct channel *channel, uint64_t mask) {
 	}
 }
 
-uint64_t admit_signals(uint64_t mask) {
-	set_mask(mask | caught_signals());
-	set_mask(ALL_SIGNALS);
-
-	uint64_t pending = 0;
-	raw(SYS_rt_sigpending, &pending, sizeof pending);
-	return pending & ~mask;
-}
-
 static struct iovec part_of(const struct call_request *request, struct buffer buffer) {
 	return (struct iovec){.iov_base = (void *)request->args[buffer.argument], .iov_len = buffer.size};
 }
@@ -149,8 +140,8 @@ static bool receive_reply(struct channel *channel, const struct call_request *re
 	return is_current && length > 0;
 }
 
-/* wait_for is poll. That fails on rank 0 once the program has set RLIMIT_NOFILE below the count, as some sandboxes do, and a short
- * sleep then replaces it. */
+/* wait_for is poll. That fails on rank 0 once the program has set RLIMIT_NOFILE below the count, as some sandboxes do, and a
+ * short sleep then replaces it. */
 static long wait_for(struct pollfd *events, size_t count, int milliseconds) {
 	enum { SLEEP_MICROSECONDS = 1000 };
 	long ready = raw(SYS_poll, events, count, milliseconds);
@@ -166,7 +157,7 @@ static long wait_for(struct pollfd *events, size_t count, int milliseconds) {
 static struct call_reply await_reply(struct channel *channel, struct call_request *request, struct remote_call *call) {
 	int pause = call->due ? FIRST_PAUSE_OF_INTERRUPTION : FIRST_PAUSE;
 	for (;;) {
-		/* A signal that is due stays pending, and would end every wait at once. */
+		/* Once a handler is due, further signals stay pending, and would end every wait at once. */
 		struct pollfd events[] = {
 			{.fd = socket_of(channel), .events = POLLIN},
 			{.fd = call->due ? -1 : channel->signals, .events = POLLIN},
@@ -181,13 +172,13 @@ static struct call_reply await_reply(struct channel *channel, struct call_reques
 			continue;
 		}
 
-		bool was_due = call->due != 0;
+		bool was_due = call->due;
 		call->due = admit_signals(call->mask);
 		if (call->due && !was_due) {
 			send_query(channel, request, true);
 			pause = FIRST_PAUSE_OF_INTERRUPTION;
 		} else if (ready == 0) {
-			send_query(channel, request, call->due != 0);
+			send_query(channel, request, call->due);
 			pause = (int)least(2 * (size_t)pause, LONGEST_PAUSE);
 		}
 	}

@@ -10,8 +10,8 @@ struct remote_call {
 
 	/* The outcome. */
 	long result;
-	int raised;   /* if positive, the signal that the call has caused, which the caller must raise */
-	uint64_t due; /* the signals whose handlers were waiting to run at the last check */
+	int raised; /* if positive, the signal that the call has caused, which the caller must raise */
+	bool due;   /* a signal handler of the program is waiting to run */
 };
 
 /* caller_start prepares this rank to send calls. Each rank calls it before the program starts. */
@@ -20,10 +20,6 @@ void caller_start(void);
 /* call_by_message makes a call on another rank, and waits for its outcome. It returns false without making the call if either
  * rank has no mailbox, or all channels are busy. The caller must then use shared memory. */
 bool call_by_message(int to, struct remote_call *call);
-
-/* admit_signals lets the signals without a handler take effect, so that they can stop or end the program. It returns the signals
- * that are still pending, and that the mask admits. */
-uint64_t admit_signals(uint64_t mask);
 
 /* SYSCALL_AT makes a call that does not block on any rank, from a thread of the program. */
 long syscall_at(int to, struct remote_call *call);

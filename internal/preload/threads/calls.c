@@ -11,6 +11,7 @@
 #include "report.h"
 #include "scratch.h"
 #include "signals.h"
+#include "stacks.h"
 #include "thread.h"
 
 static long absent(struct trap *t) {
@@ -52,9 +53,7 @@ struct entry {
 
 static const struct entry calls[FIRST_RECENT] = {
 	/* These concern only the calling thread, or no state at all. */
-	ANY(rt_sigreturn),
 	ANY(restart_syscall),
-	ANY(sigaltstack),
 	ANY(pause),
 	ANY(nanosleep),
 	ANY(sched_yield),
@@ -246,16 +245,18 @@ static const struct entry calls[FIRST_RECENT] = {
 
 	/* Signals and time. */
 	BY(rt_sigaction, on_sigaction),
+	BY(rt_sigreturn, on_sigreturn),
+	BY(sigaltstack, on_sigaltstack),
 	BY(rt_sigprocmask, on_sigprocmask),
 	BY(rt_sigpending, on_sigpending),
 	BY(rt_sigsuspend, on_sigsuspend),
 	BY(rt_sigtimedwait, on_sigtimedwait),
 	BY(tkill, on_tkill),
 	BY(tgkill, on_tgkill),
-	HOMED(kill),
+	BY(kill, on_kill),
+	BY(rt_sigqueueinfo, on_kill),
 	HOMED(alarm),
 	HOMED(getitimer),
-	HOMED(rt_sigqueueinfo),
 	BY(setitimer, on_setitimer),
 	BY(clock_gettime, on_clock_gettime),
 	BY(clock_nanosleep, on_clock_nanosleep),

@@ -8,6 +8,7 @@
 #include "clone.h"
 #include "placement.h"
 #include "rpc.h"
+#include "stacks.h"
 #include "thread.h"
 #include "worker.h"
 
@@ -43,18 +44,6 @@ static void apply_attributes(const struct attributes *attributes) {
 	raw(SYS_setpriority, PRIO_PROCESS, 0, 20 - attributes->priority);
 }
 
-_Static_assert(REG_R8 == 0 && REG_RDI == 8 && REG_RAX == 13 && REG_RSP == 15 && REG_RIP == 16, "the order of the registers");
-
-/* resume continues with the given registers, which it pops as if they were a stack. Like a system call, it overwrites rcx. */
-static __attribute__((naked, noreturn)) void resume(__attribute__((unused)) const greg_t *registers) {
-	__asm__("mov %rdi, %rsp\n"
-	        "mov 16*8(%rsp), %rcx\n" /* REG_RIP */
-	        "pop %r8; pop %r9; pop %r10; pop %r11; pop %r12; pop %r13; pop %r14; pop %r15\n"
-	        "pop %rdi; pop %rsi; pop %rbp; pop %rbx; pop %rdx; pop %rax\n"
-	        "mov 8(%rsp), %rsp\n" /* REG_RSP */
-	        "jmp *%rcx");
-}
-
 /* begin_thread is the first function of a thread. It returns from its creator's clone call a second time, as the kernel would. */
 static void begin_thread(void *argument) {
 	struct rpc *call = argument;
@@ -64,24 +53,20 @@ static void begin_thread(void *argument) {
 	volatile int *parent_tid = (int *)creator->args[ARG_PARENT_TID];
 	void *join_word = (void *)creator->args[ARG_CHILD_TID];
 
-	/* In the new thread, clone returns 0, on the new stack. */
-	mcontext_t state = creator->context->uc_mcontext;
-	uint64_t mask = *creator->mask;
-	state.gregs[REG_RAX] = 0;
-	state.gregs[REG_RSP] = stack;
-
-	/* A thread also inherits the floating-point modes, such as the direction of rounding. */
-	__asm__ volatile("ldmxcsr %0; fldcw %1" : : "m"(state.fpregs->mxcsr), "m"(state.fpregs->cwd));
 	apply_attributes(attributes);
+	thread_enroll(join_word);
 
-	thread_enroll(join_word, mask);
+	/* The thread inherits the registers, the floating-point modes and the signal mask. Its clone returns 0, on the new stack. */
+	ucontext_t *context = copy_to_trap_stack(creator->context);
+	context->uc_mcontext.gregs[REG_RAX] = 0;
+	context->uc_mcontext.gregs[REG_RSP] = stack;
+
 	int id = thread_id();
 	*parent_tid = id;
 	rpc_reply(call, id);
 
 	/* The creator has continued, so call, creator and attributes are no longer valid. */
-	set_mask(mask);
-	resume(state.gregs);
+	resume(context);
 }
 
 static long create_thread(struct rpc *call) {

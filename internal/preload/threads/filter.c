@@ -2,6 +2,7 @@
  * the thread SIGSYS. The signal's handler finds the arguments in the saved registers, and stores the result there. */
 #include "filter.h"
 #include "calls.h"
+#include "routing.h"
 #include "signals.h"
 
 #include <linux/audit.h>
@@ -33,8 +34,18 @@ static void on_sigsys(int signal, siginfo_t *info, void *argument) {
 	             registers[REG_R9]},
 		.context = context,
 		.mask = (uint64_t *)&context->uc_sigmask,
+		.wait_mask = *(uint64_t *)&context->uc_sigmask,
 	};
+
+	/* The mask may have changed without a call, because a signal handler has started. If that handler is now returning, it would
+	 * be wasteful to tell the router. */
+	if (trap.number != SYS_rt_sigreturn) {
+		thread_takes(~*trap.mask);
+	}
+
+	current_trap = &trap;
 	long result = handle_call(&trap);
+	current_trap = NULL;
 
 	if (result == RESTART) {
 		/* The thread runs the instruction again, after any signal handlers that are due. */
@@ -42,6 +53,10 @@ static void on_sigsys(int signal, siginfo_t *info, void *argument) {
 		registers[REG_RIP] -= SYSCALL_LENGTH;
 	} else {
 		registers[REG_RAX] = result;
+	}
+
+	if (trap.interrupted) {
+		deliver(context, &trap.postponed, trap.wait_mask);
 	}
 }
 
@@ -116,8 +131,7 @@ void trap_calls(void) {
 	struct filter filter;
 	build_filter(&filter);
 
-	/* Traps can nest: a signal handler of the program may interrupt a blocking call, and make calls itself. */
-	catch_signal(SIGSYS, on_sigsys, SA_NODEFER);
+	catch_signal(SIGSYS, on_sigsys, SA_ONSTACK);
 
 	if (!install_filter(&filter)) {
 		refuse("the host of rank %d does not allow a seccomp filter", rank);

@@ -3,6 +3,20 @@
 #include "clocks.h"
 #include "waiting.h"
 
+/* The arguments of word_wait. */
+struct wait {
+	_Atomic uint32_t *word;
+	const struct object *object;
+	int op;
+	uint32_t value;
+	const struct timespec *timeout;
+};
+
+static long wait_for_word(void *argument) {
+	const struct wait *wait = argument;
+	return -word_wait(wait->word, wait->object, wait->op, wait->value, wait->timeout, false);
+}
+
 static long wait_on(struct trap *t, const struct object *object) {
 	_Atomic uint32_t *word = (_Atomic uint32_t *)t->args[0];
 	int op = (int)t->args[1];
@@ -17,8 +31,12 @@ static long wait_on(struct trap *t, const struct object *object) {
 		timeout = &deadline;
 	}
 
-	set_mask(*t->mask); /* a signal handler may interrupt the wait */
-	return -word_wait(word, object, op, value, timeout, false);
+	struct wait wait = {.word = word, .object = object, .op = op, .value = value, .timeout = timeout};
+	long result;
+	bool finished = wait_interruptibly(t, wait_for_word, &wait, &result);
+
+	/* Linux restarts only a wait without a timeout. */
+	return finished ? result : interrupted_result(t, !timeout);
 }
 
 /* wake_all wakes all waiters, to whom that looks like a spurious wake-up. It reports that it woke none, because it cannot count

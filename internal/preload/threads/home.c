@@ -11,8 +11,8 @@
 #include "callee.h"
 #include "caller.h"
 #include "files.h"
+#include "routing.h"
 #include "rpc.h"
-#include "signals.h"
 #include "thread.h"
 #include "waiting.h"
 #include "worker.h"
@@ -65,9 +65,9 @@ static void call_by_memory(struct remote_call *call) {
 	call->raised = forwarded.raised;
 }
 
-/* forward runs a call on rank 0, as if the calling thread made it with a signal mask. */
-static long forward(struct trap *t, uint64_t mask, bool restartable) {
-	struct remote_call call = {.number = t->number, .mask = mask};
+/* forward runs a call on rank 0, as if the calling thread made it. */
+static long forward(struct trap *t, bool restartable) {
+	struct remote_call call = {.number = t->number, .mask = t->wait_mask};
 	memcpy(call.args, t->args, sizeof call.args);
 	if (!call_by_message(0, &call)) {
 		call_by_memory(&call);
@@ -76,21 +76,12 @@ static long forward(struct trap *t, uint64_t mask, bool restartable) {
 	if (call.raised > 0) {
 		raise_here(call.raised);
 	}
-	if (call.result != -EINTR) {
-		return call.result;
-	}
-
-	/* The call was interrupted. If no handler is due, the program must not notice that. */
-	if (!call.due) {
-		return RESTART;
-	}
-	bool restarts = restartable && (call.due & ~restarting_signals()) == 0;
-	return restarts ? RESTART : -EINTR;
+	return call.result == -EINTR ? interrupted_result(t, restartable) : call.result;
 }
 
 long on_home(struct trap *t) {
 	if (rank != 0) {
-		return forward(t, *t->mask, true);
+		return forward(t, true);
 	}
 
 	long result;
@@ -99,7 +90,7 @@ long on_home(struct trap *t) {
 }
 
 long on_home_wait(struct trap *t) {
-	return forward(t, *t->mask, false);
+	return forward(t, false);
 }
 
 /* pselect6 has too many arguments, so its last one points to this. */
@@ -120,37 +111,46 @@ static long *mask_argument(struct trap *t) {
 	}
 }
 
+/* wait_on_rank_0 lets the kernel install the mask for the time of the call. */
+static long wait_on_rank_0(struct trap *t, long *argument) {
+	struct pselect_mask structure = {.mask = &t->wait_mask, .size = sizeof t->wait_mask};
+	if (t->number == SYS_pselect6) {
+		argument[0] = (long)&structure;
+	} else {
+		argument[0] = (long)structure.mask;
+		argument[1] = (long)structure.size;
+	}
+	return run_here(t);
+}
+
+/* On another rank, the mask applies to this thread, and not to the worker on rank 0. */
+static long wait_on_other_rank(struct trap *t, long *argument) {
+	*argument = 0;
+	long result = forward(t, false);
+
+	/* A program may expect that a signal which only this call admits makes it fail. If the call has succeeded first, that signal
+	 * must stay pending. */
+	const siginfo_t *info = &t->postponed.info;
+	if (t->interrupted && result != -EINTR && (*t->mask & BIT(info->si_signo))) {
+		t->interrupted = false;
+		raw(SYS_rt_tgsigqueueinfo, raw(SYS_getpid, 0), raw(SYS_gettid, 0), info->si_signo, info);
+	}
+	return result;
+}
+
 long on_masked_wait(struct trap *t) {
 	long *argument = mask_argument(t);
-	bool indirect = t->number == SYS_pselect6;
 
 	const uint64_t *given = (uint64_t *)*argument;
-	if (indirect && *argument) {
+	if (t->number == SYS_pselect6 && *argument) {
 		given = ((struct pselect_mask *)*argument)->mask;
 	}
-	uint64_t mask = without_sigsys(given ? *given : *t->mask);
-
-	/* On rank 0, the kernel installs the mask for the time of the call. */
-	if (rank == 0) {
-		struct pselect_mask structure = {.mask = &mask, .size = sizeof mask};
-		if (indirect) {
-			argument[0] = (long)&structure;
-		} else {
-			argument[0] = (long)&mask;
-			argument[1] = sizeof mask;
-		}
-		return run_here(t);
+	if (given) {
+		t->wait_mask = without_sigsys(*given);
 	}
 
-	/* Otherwise the mask applies to this thread, and not to the worker on rank 0. */
-	*argument = 0;
-	thread_takes(~mask);
-	long result = forward(t, mask, false);
+	thread_takes(~t->wait_mask);
+	long result = rank == 0 ? wait_on_rank_0(t, argument) : wait_on_other_rank(t, argument);
 	thread_takes(~*t->mask);
-
-	/* The handler must run now, because the thread's usual mask may block it. */
-	if (result == -EINTR) {
-		set_mask(mask);
-	}
 	return result;
 }

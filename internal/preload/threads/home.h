@@ -13,4 +13,4 @@ handler on_home_wait;
 handler on_masked_wait;
 
 /* HOME makes a call for the library, from a thread of the program. No signal handler interrupts it. */
-#define HOME(call, ...) on_home(&(struct trap){.number = call, .args = {__VA_ARGS__}, .mask = &(uint64_t){ALL_SIGNALS}})
+#define HOME(call, ...) on_home(&(struct trap){.number = call, .args = {__VA_ARGS__}, .wait_mask = ALL_SIGNALS})

@@ -98,10 +98,10 @@ int pthread_sigmask(int how, const sigset_t *set, sigset_t *old) {
 
 void abort(void) {
 	uint64_t signals = BIT(SIGABRT);
-	raw(SYS_rt_sigprocmask, SIG_UNBLOCK, &signals, NULL, sizeof signals);
 
 	/* If the program ignores the signal, or its handler returns, the next attempt has the default action. */
 	for (;;) {
+		raw(SYS_rt_sigprocmask, SIG_UNBLOCK, &signals, NULL, sizeof signals);
 		raise_here(SIGABRT);
 		long default_action[4] = {0}; /* the kernel's struct sigaction */
 		raw(SYS_rt_sigaction, SIGABRT, default_action, NULL, sizeof signals);

@@ -1,73 +1,41 @@
 /* Makes the ranks look like one process to signals. Each rank's kernel still delivers them. This file copies every action to all
- * ranks, tracks which thread accepts which signal, and carries a signal to the rank of its thread. */
+ * ranks, starts the program's handlers, and carries a signal to the rank of its thread. */
 #include "signals.h"
+#include "routing.h"
 #include "rpc.h"
+#include "stacks.h"
 #include "thread.h"
 
-enum {
-	HAS_RESTORER = 0x04000000, /* SA_RESTORER, which the C library's headers omit */
-	LAST_SIGNAL = 64,
-	INFO_BYTES = 4 * sizeof(long), /* the start of a siginfo_t, up to and including the value of sigqueue */
-};
+enum { HAS_RESTORER = 0x04000000 }; /* SA_RESTORER, which the C library's headers omit */
 
-/* The kernel's form of struct sigaction. */
-struct action {
-	void *function;
-	unsigned long flags;
-	void (*restorer)(void);
-	uint64_t mask;
-};
+#define UNBLOCKABLE (BIT(SIGSYS) | BIT(SIGKILL) | BIT(SIGSTOP))
 
 static SHARED struct {
-	PAGED _Atomic uint64_t caught;
-	_Atomic uint64_t restarting;
-	struct action wrapped[NSIG]; /* the program's action, for a signal whose handler is run_handler */
+	PAGED struct action wrapped[NSIG]; /* the program's action, for a signal whose handler is on_signal */
 } actions;
 
-/* The library's signal handlers return to this code, which calls rt_sigreturn. Unwinders recognize a signal frame by exactly
- * these two instructions. They also look up the byte before them, which must not be in a function, hence the nop. */
-void return_from_signal(void);
-__asm__(".text\n"
-        "nop\n"
-        "return_from_signal: mov $15, %rax\n"
-        "syscall");
-
-void catch_signal(int signal, signal_handler *function, unsigned long flags) {
-	struct action action = {
+static struct action own_action(signal_handler *function, unsigned long flags) {
+	return (struct action){
 		.function = (void *)function,
 		.flags = SA_SIGINFO | HAS_RESTORER | flags,
 		.restorer = return_from_signal,
 		.mask = without_sigsys(ALL_SIGNALS),
 	};
+}
+
+void catch_signal(int signal, signal_handler *function, unsigned long flags) {
+	struct action action = own_action(function, flags);
 	raw(SYS_rt_sigaction, signal, &action, NULL, sizeof action.mask);
 }
 
 /* Actions. */
 
-uint64_t caught_signals(void) {
-	return actions.caught;
-}
-
-uint64_t restarting_signals(void) {
-	return actions.restarting;
-}
-
 static bool has_handler(const struct action *action) {
 	return action->function != (void *)SIG_DFL && action->function != (void *)SIG_IGN;
 }
 
-static void set_member(_Atomic uint64_t *set, int signal, bool member) {
-	if (member) {
-		*set |= BIT(signal);
-	} else {
-		*set &= ~BIT(signal);
-	}
-}
-
 /* publish_action gives the other ranks an action that this rank's kernel already has. */
 static void publish_action(int signal, const struct action *action) {
-	set_member(&actions.caught, signal, has_handler(action));
-	set_member(&actions.restarting, signal, action->flags & SA_RESTART);
 	BROADCAST(rpc_syscall, SYS_rt_sigaction, signal, (long)action, 0, sizeof action->mask);
 }
 
@@ -80,20 +48,45 @@ static void name_sender(siginfo_t *info) {
 	}
 }
 
-/* run_handler wraps a handler of the program that can see the sender (SA_SIGINFO), or that runs only once (SA_RESETHAND). */
-static void run_handler(int signal, siginfo_t *info, void *context) {
-	struct action action = actions.wrapped[signal];
-	name_sender(info);
-
-	/* The kernel has reset the action only on this rank. Calls between ranks need blocked signals. */
-	if (action.flags & SA_RESETHAND) {
-		uint64_t mask = swap_exact_mask(without_sigsys(ALL_SIGNALS));
-		publish_action(signal, &(struct action){.function = (void *)SIG_DFL});
-		set_mask(mask);
+void deliver(ucontext_t *context, const struct delivery *delivery, uint64_t mask) {
+	/* The kernel has reset the action only on this rank, and has left it the flags and the mask of on_signal. */
+	if (delivery->action.flags & SA_RESETHAND) {
+		int signal = delivery->info.si_signo;
+		struct action reset = delivery->action;
+		reset.function = (void *)SIG_DFL;
+		raw(SYS_rt_sigaction, signal, &reset, NULL, sizeof reset.mask);
+		publish_action(signal, &reset);
 	}
+	enter_handler(context, delivery, mask);
+}
 
-	signal_handler *function = (signal_handler *)action.function;
-	function(signal, info, context);
+/* on_signal is the kernel's handler for every signal that the program catches. It runs on the trap stack. */
+static void on_signal(int signal, siginfo_t *info, void *argument) {
+	ucontext_t *context = argument;
+	struct delivery delivery = {.info = *info, .action = actions.wrapped[signal]};
+	name_sender(&delivery.info);
+
+	if (current_trap) {
+		postpone(current_trap, &delivery, context);
+	} else {
+		deliver(context, &delivery, *(uint64_t *)&context->uc_sigmask);
+	}
+}
+
+/* A handler of the program has returned, and the context in its frame is at the stack pointer. The thread repeats the call from
+ * the library's code, where the filter allows it. */
+long on_sigreturn(struct trap *t) {
+	greg_t *registers = t->context->uc_mcontext.gregs;
+	ucontext_t *interrupted = (ucontext_t *)registers[REG_RSP];
+	uint64_t *mask = (uint64_t *)&interrupted->uc_sigmask;
+
+	leave_handler(interrupted);
+	*mask &= ~UNBLOCKABLE;
+	thread_takes(~*mask);
+
+	registers[REG_RIP] = (greg_t)return_from_signal;
+	*t->mask = ALL_SIGNALS;
+	return 0;
 }
 
 long on_sigaction(struct trap *t) {
@@ -109,13 +102,12 @@ long on_sigaction(struct trap *t) {
 	/* Convert the program's action to the one that the kernels get. */
 	struct action action = given ? *given : (struct action){0};
 	struct action old_wrapped = actions.wrapped[signal];
-	bool needs_wrapper = has_handler(&action) && (action.flags & (SA_SIGINFO | SA_RESETHAND));
-	if (needs_wrapper) {
+	action.mask &= ~UNBLOCKABLE;
+	if (has_handler(&action)) {
 		actions.wrapped[signal] = action;
-		action.function = run_handler;
-		action.flags |= SA_SIGINFO;
+		action = own_action(on_signal, action.flags | SA_ONSTACK);
+		action.flags &= ~(unsigned long)SA_NODEFER;
 	}
-	action.mask = without_sigsys(action.mask);
 
 	/* For SIGSYS, the call changes nothing, and reports the default action. */
 	struct action old = {0};
@@ -130,7 +122,7 @@ long on_sigaction(struct trap *t) {
 	}
 
 	if (old_out) {
-		*old_out = old.function == run_handler ? old_wrapped : old;
+		*old_out = old.function == on_signal ? old_wrapped : old;
 	}
 	return 0;
 }
@@ -164,8 +156,7 @@ long on_sigprocmask(struct trap *t) {
 		default:
 			return -EINVAL;
 		}
-		uint64_t unblockable = BIT(SIGSYS) | BIT(SIGKILL) | BIT(SIGSTOP);
-		*t->mask = mask & ~unblockable;
+		*t->mask = mask & ~UNBLOCKABLE;
 	}
 
 	if (old_out) {
@@ -179,9 +170,8 @@ long on_sigpending(struct trap *t) {
 	uint64_t *pending = (uint64_t *)t->args[0];
 
 	uint64_t for_thread;
-	uint64_t for_process;
 	raw(SYS_rt_sigpending, &for_thread, sizeof for_thread);
-	CALL(0, rpc_syscall, SYS_rt_sigpending, (long)&for_process, sizeof for_process);
+	uint64_t for_process = route_signals();
 
 	/* All signals are blocked during this handler, but only those that the program blocks count as pending. */
 	*pending = (for_thread | for_process) & *t->mask;
@@ -192,9 +182,9 @@ long on_sigsuspend(struct trap *t) {
 	const uint64_t *given = (uint64_t *)t->args[0];
 	long mask_size = t->args[1];
 
-	uint64_t mask = without_sigsys(*given);
-	thread_takes(~mask);
-	long result = raw(SYS_rt_sigsuspend, &mask, mask_size);
+	t->wait_mask = without_sigsys(*given);
+	thread_takes(~t->wait_mask);
+	long result = raw(SYS_rt_sigsuspend, &t->wait_mask, mask_size);
 	thread_takes(~*t->mask);
 	return result;
 }
@@ -251,62 +241,13 @@ long on_tgkill(struct trap *t) {
 
 /* Signals to the process. */
 
-static long find_taker(struct rpc *call) {
-	int signal = (int)call->args[0];
+/* If only the caller accepts the signal, POSIX requires that it is delivered before the call returns. The target can be the
+ * program's own process under several names, such as that of its process group, so this always waits for the router. */
+long on_kill(struct trap *t) {
+	const long *args = t->args;
 
-	return thread_taking(signal);
-}
-
-/* deliver sends a signal to a thread of this rank. The arguments after the thread's ID are the start of the siginfo_t. */
-static long deliver(struct rpc *call) {
-	long thread = call->args[0];
-	siginfo_t info = {0};
-	memcpy(&info, &call->args[1], INFO_BYTES);
-
-	/* The kernel reserves the codes from 0 on for itself. */
-	if (info.si_code >= 0) {
-		info.si_code = SI_QUEUE;
-	}
-
-	long process = raw(SYS_getpid, 0);
-	return raw(SYS_rt_tgsigqueueinfo, process, thread, info.si_signo, &info);
-}
-
-/* offer_signal moves a signal that is pending on rank 0 to another rank, if a thread there would accept it. */
-static void offer_signal(int signal, int to) {
-	long thread = CALL(to, find_taker, signal);
-	if (thread == 0) {
-		return;
-	}
-
-	siginfo_t info;
-	if (take_pending(signal, &info) != signal) {
-		return; /* it is no longer pending */
-	}
-
-	struct rpc call = {.function = deliver, .args = {thread}};
-	memcpy(&call.args[1], &info, INFO_BYTES);
-	long error = rpc_call(to, &call);
-	if (error) {
-		/* The thread has just ended, so the signal becomes pending again. */
-		raw(SYS_kill, program_id(), signal);
-	}
-}
-
-void forward_signals(void) {
-	uint64_t pending;
-	raw(SYS_rt_sigpending, &pending, sizeof pending);
-	if (pending == 0) {
-		return;
-	}
-
-	for (int signal = 1; signal <= LAST_SIGNAL; signal++) {
-		if (!(pending & BIT(signal))) {
-			continue;
-		}
-		/* If a thread of rank 0 accepts the signal, the kernel delivers it there. */
-		for (int to = 1; to < ranks && !thread_taking(signal); to++) {
-			offer_signal(signal, to);
-		}
-	}
+	/* Linux prefers the main thread, so a thread of rank 0 must make the call with its own mask. */
+	long result = rank == 0 ? run_interruptibly(t) : CALL(0, rpc_syscall, t->number, args[0], args[1], args[2]);
+	route_signals();
+	return result;
 }

@@ -8,14 +8,11 @@ typedef void signal_handler(int signal, siginfo_t *info, void *context);
 /* catch_signal installs a handler of the library, on this rank only. It runs with all signals blocked, except SIGSYS. */
 void catch_signal(int signal, signal_handler *function, unsigned long flags);
 
-/* caught_signals returns the signals for which the program has a handler. */
-uint64_t caught_signals(void);
+/* deliver changes the context of a thread, so that it continues in the program's handler for a signal. mask is the thread's mask
+ * when the signal came. */
+void deliver(ucontext_t *context, const struct delivery *delivery, uint64_t mask);
 
-/* restarting_signals returns the signals whose action has SA_RESTART. */
-uint64_t restarting_signals(void);
+handler on_sigaction, on_sigreturn, on_sigprocmask, on_sigpending, on_sigsuspend, on_sigtimedwait, on_tgkill, on_tkill;
 
-/* forward_signals passes the pending signals that no thread of rank 0 takes to a thread on another rank. The dispatcher of rank 0
- * calls it periodically. */
-void forward_signals(void);
-
-handler on_sigaction, on_sigprocmask, on_sigpending, on_sigsuspend, on_sigtimedwait, on_tgkill, on_tkill;
+/* on_kill is for kill and rt_sigqueueinfo. */
+handler on_kill;

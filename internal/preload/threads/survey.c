@@ -10,7 +10,6 @@ enum {
 	MAX_LINE = 512,                        /* the space for each line of /proc/self/maps, on average */
 	UNLIMITED_STACK = 64 << 20,            /* the size of the main thread's stack under `ulimit -s unlimited` */
 	OVERFLOW_REACH = 16 * UNLIMITED_STACK, /* a fault within this distance below that stack counts as its overflow */
-	SIGNAL_STACK = 64 << 10,
 };
 
 /* The addresses from LIBRARY up to here are dmalloc's: the library, its private memory, and the heap. */
@@ -48,8 +47,6 @@ static void extend_stack(struct part *stack) {
 	survey.stack_limit = stack->start;
 
 	if (unlimited) {
-		stack_t signal_stack = {.ss_sp = private_alloc(SIGNAL_STACK), .ss_size = SIGNAL_STACK};
-		raw(SYS_sigaltstack, &signal_stack, NULL);
 		catch_signal(SIGSEGV, on_overflow, SA_ONSTACK | SA_RESETHAND);
 	}
 }

@@ -1,7 +1,9 @@
 /* Keeps a record of each thread of the program on this rank, and does the kernel's work when a thread ends. */
 #include "thread.h"
 #include "own_threads.h"
+#include "routing.h"
 #include "rpc.h"
+#include "stacks.h"
 #include "worker.h"
 
 #include <sys/resource.h>
@@ -12,45 +14,23 @@ struct thread {
 	int id;                                /* the kernel's */
 	_Atomic uint32_t *join_word;           /* pthread_join waits until it is 0 */
 	const struct robust_list_head *robust; /* the C library's list of the robust mutexes that the thread holds */
-	_Atomic uint64_t takes;                /* see thread_takes */
-	struct thread *next;
-	struct thread **link; /* the pointer in the list that points to this record */
+	char *trap_stack;
 };
 
 static SHARED struct {
 	PAGED int pid;
 } program;
 
-static pthread_mutex_t threads_lock; /* guards the list */
-static struct thread *threads;
 static __thread struct thread *self;
 
-void thread_enroll(void *join_word, uint64_t mask) {
+void thread_enroll(void *join_word) {
 	self = private_alloc(sizeof *self);
 	*self = (struct thread){
 		.running = 1,
 		.id = (int)raw(SYS_gettid, 0),
 		.join_word = join_word,
-		.takes = ~mask,
-		.link = &threads,
+		.trap_stack = trap_stack_start(),
 	};
-
-	pthread_mutex_lock(&threads_lock);
-	self->next = threads;
-	if (threads) {
-		threads->link = &self->next;
-	}
-	threads = self;
-	pthread_mutex_unlock(&threads_lock);
-}
-
-static void remove_self(void) {
-	pthread_mutex_lock(&threads_lock);
-	*self->link = self->next;
-	if (self->next) {
-		self->next->link = self->link;
-	}
-	pthread_mutex_unlock(&threads_lock);
 }
 
 /* find_join_word returns the word on which pthread_join waits for the main thread. The word holds the thread's ID, and is in
@@ -77,7 +57,8 @@ void thread_adopt_main(void) {
 
 	uint64_t mask;
 	raw(SYS_rt_sigprocmask, SIG_BLOCK, NULL, &mask, sizeof mask);
-	thread_enroll(join_word, mask);
+	thread_enroll(join_word);
+	thread_takes(~mask);
 
 	size_t size;
 	raw(SYS_get_robust_list, 0, &self->robust, &size);
@@ -89,23 +70,6 @@ int thread_id(void) {
 
 int program_id(void) {
 	return program.pid;
-}
-
-void thread_takes(uint64_t signals) {
-	self->takes = signals;
-}
-
-int thread_taking(int signal) {
-	int id = 0;
-	pthread_mutex_lock(&threads_lock);
-	for (struct thread *thread = threads; thread; thread = thread->next) {
-		if (thread->takes & BIT(signal)) {
-			id = thread->id;
-			break;
-		}
-	}
-	pthread_mutex_unlock(&threads_lock);
-	return id;
 }
 
 long on_getpid(struct trap *t) {
@@ -135,6 +99,7 @@ static void reap(void *argument) {
 	while (thread->running) {
 		futex_wait(&thread->running, 1, RECHECK_MICROSECONDS);
 	}
+	trap_stack_release(thread->trap_stack);
 	store_and_wake(thread->join_word, 0);
 	sys_munmap(thread, sizeof *thread);
 }
@@ -152,7 +117,7 @@ long on_exit_thread(struct trap *t) {
 	}
 
 	destroy_specific();
-	remove_self();
+	thread_takes(0);
 
 	raw(SYS_set_tid_address, &self->running);
 	worker_start(reap, self);

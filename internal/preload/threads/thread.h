@@ -1,4 +1,4 @@
-/* The program's threads: their IDs, the list of those on this rank, and their end. clone.c creates them.
+/* The program's threads: their IDs, their records, and their end. clone.c creates them.
  *
  * The C library creates, joins and synchronizes threads with clone, exit and futex. The library makes those calls work between
  * ranks, and replaces no pthread function. */
@@ -22,20 +22,14 @@ static inline long kernel_id(long tid) {
 /* thread_adopt_main enrolls the program's first thread. That thread calls it, before the program's memory moves. */
 void thread_adopt_main(void);
 
-/* thread_enroll adds the calling thread to this rank's list. join_word will be cleared when the thread is gone. */
-void thread_enroll(void *join_word, uint64_t mask);
+/* thread_enroll gives the calling thread a record and a trap stack. join_word will be cleared when the thread is gone. */
+void thread_enroll(void *join_word);
 
 /* thread_id returns the ID of the calling thread as the program sees it. */
 int thread_id(void);
 
 /* program_id returns the process ID that the program sees, which is that of rank 0. */
 int program_id(void);
-
-/* thread_takes records which signals the calling thread would accept now: those that it does not block, or waits for. */
-void thread_takes(uint64_t signals);
-
-/* thread_taking returns the kernel's ID of a thread on this rank that would accept a signal, or 0. */
-int thread_taking(int signal);
 
 handler on_exit_thread, on_gettid, on_getpid, on_set_robust_list;
 

@@ -12,16 +12,25 @@ static const struct {
 	{"clock_getres", SYS_clock_getres}, {"getrandom", SYS_getrandom},
 };
 
-/* vdso_clock_gettime saves the cost of a trap. Unlike a handler, it starts with the program's signal mask. */
+enum { MOV_LENGTH = 5 }; /* the bytes of the first instruction of write_system_call */
+
+/* A stub from its instruction syscall on. The filter traps a call from there, because it is outside the library. */
+static const unsigned char *trapping_code;
+
+/* vdso_clock_gettime saves the cost of a trap. It runs on the program's stack, so it leaves a CPU-time clock, which needs calls
+ * between ranks, to the handler of the system call. */
 static long vdso_clock_gettime(clockid_t clock, struct timespec *now) {
 	if (!is_cpu_clock(clock)) {
 		return program_time(clock, now);
 	}
 
-	/* Calls between ranks need blocked signals. */
-	uint64_t mask = swap_exact_mask(without_sigsys(ALL_SIGNALS));
-	long result = program_time(clock, now);
-	set_mask(mask);
+	long result = SYS_clock_gettime;
+	__asm__ volatile("sub $128, %%rsp\n" /* the call must spare the red zone */
+	                 "call *%[code]\n"
+	                 "add $128, %%rsp"
+	                 : "+a"(result)
+	                 : [code] "d"(trapping_code), "D"((long)clock), "S"(now)
+	                 : "rcx", "r11", "memory");
 	return result;
 }
 
@@ -50,6 +59,7 @@ static void redirect_function(unsigned char *code, const char *name) {
 	for (size_t i = 0; i < COUNT(plain_calls); i++) {
 		if (strcmp(name, plain_calls[i].name) == 0) {
 			write_system_call(code, plain_calls[i].number);
+			trapping_code = code + MOV_LENGTH;
 			return;
 		}
 	}
