@@ -62,3 +62,12 @@ func TestThreadsFillEachMachineInTurn(t *testing.T) {
 	round := strings.Repeat("0", runtime.NumCPU()) + strings.Repeat("1", runtime.NumCPU())
 	h.placesThreads(slices.Concat([]string{"env", "PATH=" + systemPath + ":" + os.Getenv("PATH")}, run), round[1:]+"0")
 }
+
+// A few blocks from one call are often one for each thread. Many are the nodes of a data structure.
+func TestThreadsPadOnlyTheFirstSmallBlocks(t *testing.T) {
+	h := host(t, "-n", "2")
+	p := h.begin(0, binary, "run", "-n", "2", "--threads", compiledWith(t, "cc", "padding.c"))
+	if got, want := string(p.output()), "4 4 4 4 dense\n"; got != want {
+		t.Errorf("the pages of four blocks from each function, and the density of many, are %q, want %q", got, want)
+	}
+}

@@ -86,6 +86,7 @@
 //	process     calls that work only with some arguments
 //	mappings    the table of the program's mappings
 //	mmap        mmap and related calls
+//	padding     pages of their own for some small blocks
 //	allocation  malloc and its variants
 //	report      the line about time spent waiting for pages
 //	calls       the table of system calls

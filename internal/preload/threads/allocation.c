@@ -1,12 +1,16 @@
 /* malloc and its variants, on the heap of dm_malloc. They serve the C library and the loader too. */
 #include "dmalloc.h"
 #include "mappings.h"
+#include "padding.h"
 #include "shared_malloc.h"
 
 #include <malloc.h>
 
 /* In this library, errno is a private variable (see own_calls.c). This function returns the program's. */
 int *program_errno(void) __asm__("__errno_location");
+
+/* In a public function, this is the size to allocate for its caller. */
+#define PADDED(size) padded(size, __builtin_return_address(0))
 
 /* failed ends the program if it has run out of heap, because natively the request would probably have succeeded. */
 static __attribute__((cold)) void *failed(size_t size) {
@@ -115,9 +119,6 @@ static void *allocate_larger(size_t size, size_t old_size) {
 }
 
 static void *resize(void *p, size_t size) {
-	if (!p) {
-		return allocate(size);
-	}
 	if (size == 0) {
 		release(p);
 		return NULL;
@@ -143,20 +144,22 @@ static void *resize(void *p, size_t size) {
 }
 
 PUBLIC void *malloc(size_t size) {
-	return allocate(size);
+	return allocate(PADDED(size));
 }
 
 PUBLIC void *calloc(size_t count, size_t size) {
 	check_started();
-	return dm_calloc(count, size) ?: failed(saturated_product(count, size));
+	size_t total = saturated_product(count, size);
+	return dm_calloc(1, PADDED(total)) ?: failed(total);
 }
 
 PUBLIC void *realloc(void *p, size_t size) {
-	return resize(p, size);
+	return p ? resize(p, size) : allocate(PADDED(size));
 }
 
 PUBLIC void *reallocarray(void *p, size_t count, size_t size) {
-	return resize(p, saturated_product(count, size));
+	size_t total = saturated_product(count, size);
+	return p ? resize(p, total) : allocate(PADDED(total));
 }
 
 PUBLIC void free(void *p) {
@@ -166,11 +169,11 @@ PUBLIC void free(void *p) {
 }
 
 PUBLIC void *memalign(size_t align, size_t size) {
-	return allocate_aligned(align, size);
+	return allocate_aligned(align, PADDED(size));
 }
 
 PUBLIC void *aligned_alloc(size_t align, size_t size) {
-	return allocate_aligned(align, size);
+	return allocate_aligned(align, PADDED(size));
 }
 
 PUBLIC void *valloc(size_t size) {
@@ -186,7 +189,7 @@ PUBLIC int posix_memalign(void **into, size_t align, size_t size) {
 		return EINVAL;
 	}
 
-	void *p = allocate_aligned(align, size);
+	void *p = allocate_aligned(align, PADDED(size));
 	if (!p) {
 		return ENOMEM;
 	}
