@@ -20,6 +20,11 @@ func (f ForNodes) MapStep(ctx context.Context, x *message.Mapping, step uint64, 
 	return mapped.MapStep(ctx, f.h.MapClient, x, step, s)
 }
 
+// Mappings returns all mappings of a company.
+func (f ForNodes) Mappings(ctx context.Context, c message.CompanyID) ([]*message.Mapping, error) {
+	return mapped.Mappings(ctx, f.h.MapClient, c)
+}
+
 // AtAddress sends m to the leader of the company whose address range contains m.Address. It returns a refusal as an error.
 func (f ForNodes) AtAddress(ctx context.Context, m *message.Message) (*message.Message, error) {
 	return mapped.AtAddress(ctx, f.h.MapClient, m)

@@ -76,4 +76,5 @@ const (
 	BasisFormat        = 9 // a keyed request can carry its lookups, which a node of an older release would ignore
 	CallerFormat       = 9 // requests carry their Caller, and a company checks the access to protected memory when it applies them
 	HostPackingFormat  = 9 // companies that only share their hosts are packed too, and have higher limits on transactions and leases
+	SparseFormat       = 9 // a scratch mapping can be sparse, with Mapping.Span and Mapping.Job
 )

@@ -65,7 +65,16 @@ type Mapping struct {
 	Accepted uint64 `json:"accepted,omitempty"`
 	// Reserve is, from format 8 on, the size to which a scratch mapping can grow. It is 0 for any other mapping.
 	Reserve uint64 `json:"reserve,omitempty"`
+	// Span is, from format 9 on, the number of bytes that programs can address in a sparse mapping. It is 0 for any other.
+	Span uint64 `json:"span,omitempty"`
+	// Job is a random number that a sparse mapping shares with its accounts: the scratch mappings, one in each company, whose
+	// sizes pay for the pages that programs have touched. It is 0 for any other mapping.
+	Job uint64 `json:"job,omitempty"`
 }
+
+// Sparse reports whether the mapping is a scratch mapping whose pages exist only at its members, and are never saved. Programs
+// map them at SparseBase. The mapping's own allocation is one unused page, whose address identifies it.
+func (m *Mapping) Sparse() bool { return m.Span != 0 }
 
 // Scratch reports whether the mapping is the heap of a parallel program (a job). Its pages are saved only on request, and heap
 // snapshots omit it. Only such a mapping has a Reserve.
@@ -90,6 +99,8 @@ type FileChange struct {
 	UID     *uint32 `json:"uid,omitempty"`
 	GID     *uint32 `json:"gid,omitempty"`
 	Reserve uint64  `json:"reserve,omitempty"` // MapCreate: Mapping.Reserve
+	Span    uint64  `json:"span,omitempty"`    // MapCreate, with Reserve: Mapping.Span
+	Job     uint64  `json:"job,omitempty"`     // MapCreate, with Reserve: Mapping.Job
 }
 
 // Attributes returns m.File. An allocation that shm_open did not create has its own size, no owner, and is open to all users.
@@ -218,6 +229,7 @@ type MapStep struct {
 	File   *FileChange `json:"file,omitempty"`
 	// Scratch says in MapJoin that the member can serve a scratch mapping. In MapClose, it discards one together with its members.
 	Scratch bool `json:"scratch,omitempty"`
+	Sparse  bool `json:"sparse,omitempty"` // MapJoin: the member can serve a sparse mapping
 }
 
 // Renewal is the Data of RENEW, with which a member extends its membership and long-polls for a new epoch or new recalls.
@@ -250,6 +262,12 @@ type Recall struct {
 const (
 	PrivateSize = 256 << 30
 	PrivateBase = HeapBase + MaxCompany*WindowSize
+)
+
+// The address range at which programs map a sparse mapping. It is outside every company's window, and the same for all jobs.
+const (
+	SparseBase = 0x4b00_0000_0000
+	SparseSize = 4 << 40
 )
 
 // The values of Mapped.Kind.
@@ -291,6 +309,7 @@ type PageUse struct {
 	WaitUS  int64  `json:"wait_p50_us"`
 	Writer  string `json:"writer,omitempty"` // the last program and thread that had to wait to write
 	Offset  int    `json:"offset"`           // the offset of that write in the page
+	Memory  Addr   `json:"memory,omitempty"` // the address of the page's mapping, if that is sparse
 }
 
 // MapdReport is the reply to MAPD: the status of one node's mapd.
@@ -302,6 +321,8 @@ type MapdReport struct {
 	Stashed  uint64    `json:"stashed,omitempty"` // bytes that it stores for programs on other nodes
 	Memories []Mapped  `json:"memories,omitempty"`
 	Pages    []PageUse `json:"pages,omitempty"` // the requested page, or the busiest pages
+	// SparsePages is like Pages, for sparse mappings. Older clients would reject their addresses in Pages.
+	SparsePages []PageUse `json:"sparse_pages,omitempty"`
 }
 
 // Bytes returns the memory that the pages of programs occupy on the node's machine.

@@ -18,6 +18,7 @@ import (
 // wraps them:
 //
 //	MapWith, MapStep, AtAddress   mapd opens, changes and queries the mappings of its programs
+//	Mappings                      mapd finds the accounts of a job
 //	Mapd, Mapds                   fetch the reports of the daemons
 //	Save                          a snapshot has the unsaved units written to the log
 
@@ -229,6 +230,11 @@ func AtAddress(ctx context.Context, mc MapClient, m *message.Message) (*message.
 		return nil, err
 	}
 	return reply, reply.Err()
+}
+
+// Mappings returns all mappings of a company.
+func Mappings(ctx context.Context, mc MapClient, c message.CompanyID) ([]*message.Mapping, error) {
+	return mc.listMappings(ctx, c)
 }
 
 // listMappings returns all mappings of a company.

@@ -3,6 +3,7 @@ package mapped
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"dmalloc/client/internal/rpc"
@@ -41,7 +42,7 @@ func describePage(x *message.Mapping, name string, uses []message.PageUse, a mes
 		Holders: []message.NodeID{},
 		Uses:    append([]message.PageUse{}, uses...),
 	}
-	unit, _ := x.UnitsOf(a, 1)                                      // the unit that contains the page
+	unit, _ := x.UnitsOf(a, 1)                                      // the unit that contains the page; 0 in a sparse mapping
 	if x.Units[unit].Loan == message.LentToWrite && !x.Attended() { // programs may have changed it, and no member is left
 		p.State = "lost"
 	}
@@ -73,15 +74,19 @@ func describePage(x *message.Mapping, name string, uses []message.PageUse, a mes
 	return p
 }
 
+// pageID identifies a page. All sparse mappings have the same addresses, so a page of one needs the address of its mapping too.
+type pageID struct{ address, sparse message.Addr }
+
 // describePages combines the nodes' reports on each page in uses. It omits pages that are not mapped.
-func (mc MapClient) describePages(ctx context.Context, uses map[message.Addr][]message.PageUse) ([]SharedPage, error) {
+func (mc MapClient) describePages(ctx context.Context, uses map[pageID][]message.PageUse) ([]SharedPage, error) {
 	all := []SharedPage{}
 	mappings := map[message.CompanyID][]*message.Mapping{}
 	names := map[message.CompanyID]map[message.Addr]string{}
 	rpc.CurrentDirectory(ctx, mc.b) // in format 5, names come from the cached directory
 
 	// Find the mapping of each page. Each company's mappings are listed only once.
-	for a, u := range uses {
+	for page, u := range uses {
+		a := cmp.Or(page.sparse, page.address) // an address in the mapping's allocation
 		c, err := mc.b.CompanyOf(ctx, a)
 		if err == nil && mappings[c] == nil {
 			mappings[c], err = mc.listMappings(ctx, c)
@@ -94,18 +99,19 @@ func (mc MapClient) describePages(ctx context.Context, uses map[message.Addr][]m
 		containsPage := func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size } // wraps around if a is below x
 		if i := slices.IndexFunc(mappings[c], containsPage); i >= 0 {
 			x := mappings[c][i]
-			all = append(all, describePage(x, names[c][x.Address], u, a))
+			all = append(all, describePage(x, names[c][x.Address], u, page.address))
 		}
 	}
 	return all, nil
 }
 
 // pageUses returns the nodes' reports by page. They cover the given page or, for 0, the busiest pages.
-func (mc MapClient) pageUses(ctx context.Context, page message.Addr) map[message.Addr][]message.PageUse {
-	uses := map[message.Addr][]message.PageUse{}
+func (mc MapClient) pageUses(ctx context.Context, page message.Addr) map[pageID][]message.PageUse {
+	uses := map[pageID][]message.PageUse{}
 	for _, r := range mc.queryDaemons(ctx, page) {
-		for _, u := range r.Pages {
-			uses[u.Address] = append(uses[u.Address], u)
+		for _, u := range slices.Concat(r.Pages, r.SparsePages) {
+			id := pageID{address: u.Address, sparse: u.Memory}
+			uses[id] = append(uses[id], u)
 		}
 	}
 	return uses
@@ -118,15 +124,20 @@ func (mc MapClient) Page(ctx context.Context, a message.Addr) (SharedPage, error
 	}
 
 	page := a &^ (message.PageSize - 1)
-	uses := mc.pageUses(ctx, page)[page]
-	all, err := mc.describePages(ctx, map[message.Addr][]message.PageUse{page: uses})
+	uses := mc.pageUses(ctx, page)
+	maps.DeleteFunc(uses, func(id pageID, _ []message.PageUse) bool { return id.address != page }) // page 0 gets the busiest
+	if len(uses) == 0 {                                                                            // no node has a report, but the page may be in the log
+		uses[pageID{address: page}] = nil
+	}
+	all, err := mc.describePages(ctx, uses)
 	if err != nil {
 		return SharedPage{}, err
 	}
 	if len(all) == 0 {
 		return SharedPage{}, message.Errorf(message.Missing, "%s is not in a shared memory region; run `maps` to list the regions", a)
 	}
-	return all[0], nil
+	// Several jobs may have a page at this address.
+	return slices.MaxFunc(all, func(a, b SharedPage) int { return cmp.Compare(a.Faults, b.Faults) }), nil
 }
 
 // Hot lists up to ten shared pages that moved between nodes most often in the last second.

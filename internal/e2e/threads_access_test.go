@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,10 +20,11 @@ import (
 // environmentSecret is the value of an ordinary variable in the program's environment.
 const environmentSecret = "a-secret-of-the-program"
 
-// startProtected starts a program with --threads that echoes its input, and returns its memory.
+// startProtected starts a program with --threads that echoes its input, and returns its memory. The heap is not sparse, so
+// that the company can recall its pages.
 func (h hosting) startProtected(variables ...string) (rankJob, message.Mapped) {
 	h.t.Helper()
-	command := append([]string{"env", "SECRET=" + environmentSecret}, variables...)
+	command := slices.Concat(withFewAddresses, []string{"env", "SECRET=" + environmentSecret}, variables)
 	j := rankJob{process: h.begin(0, append(command, binary, "run", "-n", "2", "--threads", threadsProgram(h.t), "echo")...)}
 	j.want("hello", "hello")
 

@@ -113,7 +113,7 @@ func TestThreadsRefuseByName(t *testing.T) {
 	for what, cause := range map[string]string{
 		"fork": "another process (fork", "system": "another process (fork", "inline": "another process (fork", "exec": "runs /bin/true with exec",
 		"shmget": "system call shmget", "timer": "system call timer_create", "sbrk": "sbrk", "shared file": "MAP_SHARED", "fixed": "MAP_FIXED",
-		"too much": "larger `--memory`", "robust": "robust mutex", "inherit": "priority inheritance", "profile": "ITIMER_PROF",
+		"robust": "robust mutex", "inherit": "priority inheritance", "profile": "ITIMER_PROF",
 		"limit": "RLIMIT_CPU", "own thread": "/proc/thread-self/stat",
 	} {
 		rankJob{process: h.begin(0, binary, "run", "-n", "2", "--threads", threadsProgram(t), what)}.exits(126, "cannot run this program with --threads", cause)

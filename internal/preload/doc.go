@@ -45,6 +45,7 @@
 //
 //	apart          parallel programs: separate addresses for each rank's private memory
 //	arenas         the heap that ranks share
+//	sparse         the parts of it that only a sparse heap needs
 //	shared_malloc  dm_malloc and its variants
 //
 //	api          the rest of the public API

@@ -43,6 +43,10 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 	if e.format < message.ScratchFormat { // a Reserve would make the mapping the heap of a job, which older formats lack
 		s.File.Reserve = 0
 	}
+	if e.format < message.SparseFormat {
+		s.File.Span = 0
+		s.File.Job = 0
+	}
 	c.insertRecord(record{at: c.at(a), state: message.Allocated, size: message.PageSize}, nil)
 	return c.storeFile(e, m, coherence.Create(a, e.index, s.Member.Node, *s.File))
 }

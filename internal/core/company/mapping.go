@@ -65,8 +65,11 @@ func (c *Company) Mappings() (all []*message.Mapping) {
 }
 
 // Needs reports whether an operation needs the contents of a mapping in its range. All do, except that a heap snapshot (SNAP)
-// omits scratch mappings, which are the heaps of jobs.
-func Needs(op message.Op, x *message.Mapping) bool { return op != message.SNAP || !x.Scratch() }
+// omits scratch mappings, which are the heaps of jobs, and that the pages of a sparse mapping are not those of its allocation.
+func Needs(op message.Op, x *message.Mapping) bool {
+	omitted := op == message.SNAP && x.Scratch()
+	return !omitted && !x.Sparse()
+}
 
 // checkLoans refuses access to n bytes at off if any has a stronger loan than maxLoan: MAP1. The refusal has their range. From
 // the weakest to the strongest, the loans are NotLent, LentToRead and LentToWrite.

@@ -253,6 +253,8 @@ func (c *coordinator) handle(e event) {
 	case e.Kind == failed:
 		status := e.N
 		c.fail(status, "cannot start %s: %s", r, e.Text)
+	case e.Kind == starved && !c.ending:
+		c.fail(statusCannotRun, "cannot run this program with --threads: %s", e.Text)
 	case e.Kind == ready && !c.ending:
 		c.handleReady(e)
 	case e.Kind == exited:

@@ -54,6 +54,7 @@ const (
 	failed   // the rank cannot start: Text says why, and N is the exit status
 	exited   // N is the rank's wait status
 	finished // no process is left, and all output has been sent; N is 1 if the rank itself needed SIGKILL
+	starved  // the job's heap has run out of memory: Text says how
 )
 
 // frame is a message on a link.

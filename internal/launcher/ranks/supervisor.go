@@ -227,6 +227,9 @@ func (s *supervisor) createHeap() string {
 	if s.spec.Threads {
 		flags = ctlsock.Protected // other programs must not be able to access the memory
 	}
+	if s.spec.Threads && canMapSparseHeap() {
+		flags |= ctlsock.Sparse
+	}
 	heap, err := ctlsock.NewHeap(ctx, s.program.Socket, flags)
 	if err != nil {
 		return "!" + err.Error() // "!" marks an error, which the rank reports only if it uses the heap
@@ -237,6 +240,20 @@ func (s *supervisor) createHeap() string {
 		_, _ = syscall.Write(s.spec.Streams[stderr], []byte(unprotectedWarning)) // the user may have closed it
 	}
 	return heap.Value
+}
+
+// canMapSparseHeap reports whether `ulimit -v` leaves enough addresses for a sparse heap.
+func canMapSparseHeap() bool {
+	var limit syscall.Rlimit
+	err := syscall.Getrlimit(syscall.RLIMIT_AS, &limit)
+	return err == nil && limit.Cur >= 2*message.SparseSize
+}
+
+// watchHeap tells the launcher if the job's heap runs out of memory. The rank cannot, because its threads then wait in page faults.
+func (s *supervisor) watchHeap(heap string) {
+	if reason := ctlsock.Shortage(s.ctx, s.program.Socket, heap); reason != "" {
+		s.send(frame{Kind: starved, Text: reason})
+	}
 }
 
 // openStreams returns the rank's ends of its standard streams, and the supervisor's ends if they are pipes. The rank either
@@ -320,6 +337,7 @@ func (s *supervisor) start(heap string) error {
 		return err
 	}
 	s.tree = watchdog.NewTree(s.pid)
+	go s.watchHeap(heap) // ends with the link
 
 	if len(ours) == 0 { // the rank has inherited its streams
 		return nil

@@ -4,6 +4,7 @@
 #include "mutex.h"
 #include "ranks.h"
 #include "shm_handle.h"
+#include "sparse.h"
 #include "view.h"
 
 #include <inttypes.h>
@@ -11,19 +12,27 @@
 
 enum {
 	ARENAS = sizeof arenas / sizeof *arenas,
-	MIN_GROWTH = 64, /* units */
+	MIN_GROWTH = 64,   /* units */
+	MOST_FREED = 1024, /* a sparse heap keeps the pages of this many freed units for reuse */
+	MIN_DISCARD = 16,  /* units; a smaller gap is not worth a request to mapd */
 };
 
-/* The first page of the first arena. In each arena, a bitmap of the units in use starts at the second page. */
+/* The first page of the first arena. In each arena, a bitmap of the units in use starts at the second page. A sparse arena has
+ * a list of ranges there instead, whose cost does not depend on the sizes of the runs. */
 static struct heap {
 	pthread_mutex_t lock; /* guards all of this, and the bitmaps */
 	void *root;
 	size_t root_size;
 	_Atomic uint32_t units[ARENAS]; /* the size of each arena */
 	uint32_t touched[ARENAS];       /* the units from here on are still zero */
+
+	/* Only for a sparse heap. */
+	size_t freed;  /* the units that were freed since the last discard, less those that were reused */
+	size_t credit; /* the units to allocate before the next call of collect */
 } *heap;
 
 struct arena arenas[ARENAS];
+bool heap_is_sparse;
 
 static pthread_mutex_t start_lock = PTHREAD_MUTEX_INITIALIZER; /* guards what follows */
 static char failure[sizeof error_text];                        /* why the launcher's heap is not available */
@@ -31,7 +40,7 @@ static _Atomic bool ready;
 
 static int map_range(const struct arena *a, size_t offset, size_t length) {
 	struct view v = {
-		.address = (uintptr_t)a->base,
+		.address = a->address,
 		.token = a->token,
 		.start = a->base + offset,
 		.offset = offset,
@@ -44,7 +53,7 @@ static int map_range(const struct arena *a, size_t offset, size_t length) {
 
 bool is_arena(uint64_t address, uint64_t token) {
 	const struct arena *a = arena_of(address);
-	return (uintptr_t)a->base == address && a->token == token;
+	return a->address == address && a->token == token;
 }
 
 void arena_restore(uint64_t address, size_t size) {
@@ -57,14 +66,16 @@ void arena_restore(uint64_t address, size_t size) {
 }
 
 static int map_arena(uint64_t address, uint64_t token, uint64_t limit) {
-	struct arena a = {.base = (char *)address, .token = token, .limit = ROUND_DOWN(limit, UNIT)};
+	heap_is_sparse = limit == SPARSE_SIZE;
+	char *base = (char *)(heap_is_sparse ? SPARSE_BASE : address);
+	struct arena a = {.base = base, .address = address, .token = token, .limit = ROUND_DOWN(limit, UNIT)};
 	if (map_range(&a, 0, a.limit) != 0) {
 		return -1;
 	}
 
 	*arena_of(address) = a;
 	if (!heap) {
-		heap = (struct heap *)address;
+		heap = (struct heap *)base;
 	}
 	return 0;
 }
@@ -126,7 +137,7 @@ static int create(void) {
 }
 
 static int resize(const struct arena *a, size_t size) {
-	struct handle h = {.address = (uintptr_t)a->base, .token = a->token};
+	struct handle h = {.address = a->address, .token = a->token};
 	return change_file(&h, SET_MINIMUM_SIZE, size);
 }
 
@@ -189,17 +200,38 @@ static uint64_t *bitmap(const struct arena *a) {
 	return (uint64_t *)(a->base + PAGE);
 }
 
-/* first_unit returns the first unit after an arena's first page and bitmap. */
+static struct ranges *ranges(const struct arena *a) {
+	return (struct ranges *)(a->base + PAGE);
+}
+
+/* first_unit returns the first unit after an arena's first page, and its bitmap or ranges. */
 static size_t first_unit(const struct arena *a) {
-	size_t bitmap_size = ROUND(a->limit / UNIT, 64) / 8;
-	return ROUND(PAGE + bitmap_size, UNIT) / UNIT;
+	size_t units = a->limit / UNIT;
+	size_t size = heap_is_sparse ? ranges_size(units) : ROUND(units, 64) / 8;
+	return ROUND(PAGE + size, UNIT) / UNIT;
 }
 
 static bool is_used(const struct arena *a, size_t unit) {
 	return (bitmap(a)[unit / 64] >> (unit % 64)) & 1;
 }
 
+size_t next_used(const struct arena *a, size_t unit) {
+	if (heap_is_sparse) {
+		return ranges_next(ranges(a), unit);
+	}
+	for (; unit < heap->units[a - arenas]; unit++) {
+		if (is_used(a, unit)) {
+			return unit;
+		}
+	}
+	return SIZE_MAX;
+}
+
 static void flip(const struct arena *a, size_t first, size_t n) {
+	if (heap_is_sparse) {
+		ranges_flip(ranges(a), first, first + n);
+		return;
+	}
 	for (size_t unit = first; unit < first + n; unit++) {
 		bitmap(a)[unit / 64] ^= 1ULL << (unit % 64);
 	}
@@ -208,6 +240,10 @@ static void flip(const struct arena *a, size_t first, size_t n) {
 /* first_fit returns the first of n free units. They extend past the end of the arena if it has no such range. */
 static size_t first_fit(const struct arena *a, size_t n) {
 	size_t first = first_unit(a);
+	if (heap_is_sparse) {
+		return ranges_first_fit(ranges(a), first, n);
+	}
+
 	size_t end = heap->units[a - arenas];
 	for (size_t unit = first; unit < end && unit - first < n; unit++) {
 		if (bitmap(a)[unit / 64] == UINT64_MAX) {
@@ -225,6 +261,23 @@ static void release(struct run *r) {
 	r->owner = 0;
 	r->magic = 0;
 	flip(a, (size_t)((char *)r - a->base) / UNIT, r->units);
+	heap->freed += r->units;
+}
+
+/* trim gives the pages of a sparse heap's large gaps back to the cluster, once enough has been freed. */
+static void trim(void) {
+	if (!heap_is_sparse || heap->freed < MOST_FREED) {
+		return;
+	}
+	heap->freed = 0;
+
+	const struct arena *a = arenas;
+	size_t first = ranges_first_fit(ranges(a), first_unit(a), MIN_DISCARD);
+	while (first < heap->touched[0]) {
+		size_t end = least(next_used(a, first), heap->touched[0]);
+		discard_pages(a->base + first * UNIT, (end - first) * UNIT); /* after a failure, the pages merely stay in use */
+		first = ranges_first_fit(ranges(a), end, MIN_DISCARD);
+	}
 }
 
 /* is_empty reports whether a run has small blocks, and all of them are free. */
@@ -253,20 +306,20 @@ static void release_if_empty(struct run *r, uint64_t owner) {
 	}
 }
 
-/* collect frees the empty runs of small blocks, whichever rank owns them. */
-static void collect(void) {
+/* collect frees the empty runs of small blocks, whichever rank owns them. It returns how many runs it has looked at. */
+static size_t collect(void) {
+	size_t runs = 0;
 	for (struct arena *a = arenas; a < arenas + ARENAS; a++) {
-		for (size_t unit = a->base ? first_unit(a) : 0; unit < heap->units[a - arenas]; unit++) {
-			if (!is_used(a, unit)) {
-				continue;
-			}
-
+		size_t unit = a->base ? next_used(a, 0) : SIZE_MAX;
+		while (unit != SIZE_MAX) {
 			struct run *r = (struct run *)(a->base + unit * UNIT);
 			uint64_t owner = r->owner & ~RUN_LOCKED;
-			unit += r->units - 1; /* skip the rest of the run */
+			unit = next_used(a, unit + r->units);
 			release_if_empty(r, owner);
+			runs++;
 		}
 	}
+	return runs;
 }
 
 /* grow extends an arena so that n units fit. It adds half of the heap's size if it can, because a resize may save all modified
@@ -336,14 +389,41 @@ static struct arena *make_space(size_t n) {
 	return NULL;
 }
 
+/* dense_space returns an arena in which n units fit, or NULL. */
+static struct arena *dense_space(size_t n) {
+	struct arena *a = with_space(n);
+	if (a) {
+		return a;
+	}
+	collect();
+	return with_space(n) ?: make_space(n);
+}
+
+/* sparse_space is like dense_space. A sparse arena does not fill up, so it is collected at intervals that are proportional to
+ * the cost. A large block that reuses addresses does not count towards them. */
+static struct arena *sparse_space(size_t n) {
+	struct arena *a = arenas;
+	bool counts = n == 1 || first_fit(a, n) + n > heap->units[0];
+	if (counts && n > heap->credit) {
+		heap->credit = greatest(collect() / 2, MIN_GROWTH);
+		trim();
+	} else if (counts) {
+		heap->credit -= n;
+	}
+
+	size_t end = first_fit(a, n) + n;
+	if (end > a->limit / UNIT) {
+		fail(ENOMEM, "it has reserved too much of the heap's %zu TiB of addresses; make it reserve less", a->limit >> 40);
+		return NULL;
+	}
+	heap->units[0] = (uint32_t)greatest(heap->units[0], end);
+	return a;
+}
+
 /* carve allocates a run, and returns in dirty how many of its units may not be zero. The caller holds the lock. */
 static struct run *carve(const struct run *header, size_t *dirty) {
 	size_t n = header->units;
-	struct arena *a = with_space(n);
-	if (!a) {
-		collect();
-		a = with_space(n) ?: make_space(n);
-	}
+	struct arena *a = heap_is_sparse ? sparse_space(n) : dense_space(n);
 	if (!a) {
 		return NULL;
 	}
@@ -353,6 +433,7 @@ static struct run *carve(const struct run *header, size_t *dirty) {
 	flip(a, first, n);
 	*dirty = touched > first ? least(touched - first, n) : 0;
 	heap->touched[a - arenas] = (uint32_t)greatest(touched, first + n);
+	heap->freed -= least(heap->freed, *dirty);
 
 	/* The new owner is set last, because a previous owner may still look at the run. */
 	struct run *r = (struct run *)(a->base + first * UNIT);
@@ -364,8 +445,16 @@ static struct run *carve(const struct run *header, size_t *dirty) {
 }
 
 static void zero(struct run *r, size_t units) {
-	if (r && units > 0) {
-		memset(r + 1, 0, units * UNIT - PAGE);
+	if (!r || units == 0) {
+		return;
+	}
+
+	/* Writing zeros is fastest for a few pages that are here. Otherwise it would fetch pages, or touch new ones. */
+	char *start = (char *)(r + 1);
+	size_t size = units * UNIT - PAGE;
+	bool discarded = heap_is_sparse && !is_small_and_here(start, size) && discard_pages(start, size);
+	if (!discarded) {
+		memset(start, 0, size);
 	}
 }
 
@@ -390,6 +479,7 @@ bool run_free(struct run *r) {
 	bool used = run_of(r) && !r->count;
 	if (used) {
 		release(r);
+		trim();
 	}
 	pthread_mutex_unlock(&heap->lock);
 	return used;

@@ -1,8 +1,10 @@
 /* The heap of dm_malloc, which the ranks of a parallel program share. It has an arena in each company: an unlinked shared memory
  * object that grows in place. Every rank maps the largest size that each can reach, so a pointer is valid everywhere at once.
+ * The heap of --threads is instead one sparse arena, in which only the pages that are touched use memory.
  *
  *     shared_malloc.c  size classes, a cache for each thread
- *     arenas.c         runs, under one lock for all ranks */
+ *     arenas.c         runs, under one lock for all ranks
+ *     sparse.c         the used ranges of a sparse arena, and freeing its pages */
 #pragma once
 #include "base.h"
 
@@ -27,12 +29,14 @@ struct run {
 
 struct arena {
 	char *base;
+	uint64_t address; /* identifies it in requests to mapd; the same as base unless the arena is sparse */
 	uint64_t token;
 	size_t limit;        /* the length of the mapping */
 	_Atomic size_t size; /* as this process last saw it */
 };
 
 extern __attribute__((visibility("hidden"))) struct arena arenas[64]; /* by company */
+extern __attribute__((visibility("hidden"))) bool heap_is_sparse;     /* its only arena is the first */
 
 void arenas_start(void);
 void arenas_in_child(void);
@@ -47,7 +51,8 @@ bool arena_contains(struct arena *a, size_t offset);
 
 /* The cluster's addresses begin at 0x500000000000, and each company has 2^36 of them. */
 static inline struct arena *arena_of(uintptr_t address) {
-	return &arenas[((address - 0x500000000000) >> 36) & 63];
+	size_t mask = heap_is_sparse ? 0 : 63;
+	return &arenas[((address - 0x500000000000) >> 36) & mask];
 }
 
 /* magic_of returns a value that marks the header of a run, and is unlikely in a program's data. */
@@ -77,5 +82,6 @@ static inline uint32_t units_for(size_t size) {
 
 struct run *run_alloc(const struct run *header, bool zeroed); /* NULL on failure, with errno set */
 bool run_free(struct run *r);                                 /* false if it was already free */
+size_t next_used(const struct arena *a, size_t unit);         /* the first used unit from this one on, or SIZE_MAX */
 void *shared_root(size_t size);
 bool is_root(const void *p);

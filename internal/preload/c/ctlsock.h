@@ -22,7 +22,9 @@ enum {
 	PROBE_FLOCK,
 	NEW_ARENA,
 	WAITED,
-	MAILBOX
+	MAILBOX,
+	WAITED_UNITS,
+	DISCARD
 };
 enum { SET_SIZE, SET_MINIMUM_SIZE, SET_MODE, SET_OWNER }; /* what CHANGE_FILE changes */
 enum { READ_ONLY = 128, LATER = 256, DEFERRED = 512 };    /* more flags */

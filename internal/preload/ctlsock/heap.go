@@ -5,6 +5,8 @@ package ctlsock
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 
@@ -13,7 +15,7 @@ import (
 
 // HeapEnv is the environment variable that gives the ranks of a parallel program their heap for dm_malloc. That heap has one
 // arena, a shared memory object, in each company. The variable lists the address, token and maximum size of each arena, or has
-// "!" and the reason why there is no heap.
+// "!" and the reason why there is no heap. A sparse heap lists only one arena, whose maximum size is message.SparseSize.
 const HeapEnv = "DMALLOC_HEAP"
 
 // Heap is the shared heap of the ranks of a parallel program. It is freed once no program maps it, and this process has let go of it
@@ -24,25 +26,57 @@ type Heap struct {
 	Release   func()
 }
 
-// NewHeap creates an empty arena in each company that can take one, through the mapd at path. flags is 0 or Protected.
+// NewHeap creates an empty arena in each company that can take one, through the mapd at path. flags is 0, Protected, or
+// Protected|Sparse. With Sparse, and if the cluster supports that, the heap is instead a single sparse arena. The other arenas
+// are then only its accounts, which mapd enlarges to pay for the pages that the ranks touch.
 func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
-	var arenas [message.MaxCompany]Message
-	create := func(i uint64) (err error) {
-		arenas[i], err = Call(ctx, path, Message{Op: NewArena, Args: [6]uint64{i, flags}})
-		return err
+	var job uint64
+	if flags&Sparse != 0 {
+		job = rand.Uint64() | 1 // never 0
+	}
+	create := func(company, flags uint64) (Message, error) {
+		return Call(ctx, path, Message{Op: NewArena, Args: [6]uint64{company, flags, job}})
 	}
 
-	// The first reply has the number of companies.
-	if err := create(0); err != nil {
+	// The first reply has the number of companies, and the features of the cluster.
+	first, err := create(0, flags&^Sparse)
+	if err != nil {
 		return Heap{}, err
 	}
-	companies := min(arenas[0].Args[5], message.MaxCompany) // the last result of NewArena
+	companies := min(first.Args[5], message.MaxCompany) // the last result of NewArena
+	isSparse := flags&Sparse != 0 && slices.Contains(first.Data, HasSparse)
+
+	arenas := make([]Message, companies)
+	arenas[0] = first
 	var others sync.WaitGroup
 	for i := uint64(1); i < companies; i++ {
-		others.Go(func() { _ = create(i) }) // the heap does without a company that is full or down
+		others.Go(func() { arenas[i], _ = create(i, flags&^Sparse) }) // the heap does without a company that is full or down
+	}
+	var sparse Message
+	if isSparse {
+		sparse, err = create(0, flags)
 	}
 	others.Wait()
 
+	heap := Heap{Value: describe(arenas), Protected: slices.Contains(first.Data, HasProtection)}
+	if isSparse {
+		heap.Value = describe([]Message{sparse})
+	}
+	heap.Release = func() {
+		sparse.Close()
+		for i := range arenas {
+			arenas[i].Close()
+		}
+	}
+	if err != nil {
+		heap.Release()
+		return Heap{}, err
+	}
+	return heap, nil
+}
+
+// describe returns the value for HeapEnv, given the replies to NewArena.
+func describe(arenas []Message) string {
 	var words []string
 	for _, a := range arenas {
 		if len(a.FDs) > 0 { // the arena was created; holding its descriptor keeps it from being freed
@@ -51,11 +85,21 @@ func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
 			words = append(words, fmt.Sprintf("%x:%x:%x", address, token, maxSize))
 		}
 	}
-	release := func() {
-		for i := range arenas {
-			arenas[i].Close()
-		}
+	return strings.Join(words, ",")
+}
+
+// Shortage waits until the mapd at path finds that a sparse heap has run out of memory, and returns the reason. heap is the value
+// of HeapEnv. Shortage returns "" if the heap is not sparse, if mapd cannot be reached, or when ctx ends.
+func Shortage(ctx context.Context, path, heap string) string {
+	var address, token, maxSize uint64
+	_, err := fmt.Sscanf(heap, "%x:%x:%x", &address, &token, &maxSize)
+	if err != nil || maxSize != message.SparseSize {
+		return ""
 	}
-	// mapd confirms the flag Protected with one byte of data.
-	return Heap{Value: strings.Join(words, ","), Protected: len(arenas[0].Data) > 0, Release: release}, nil
+
+	a, err := Call(ctx, path, Message{Op: AwaitShortage, Args: [6]uint64{address, token}})
+	if err != nil {
+		return ""
+	}
+	return string(a.Data)
 }

@@ -110,7 +110,7 @@ void job_start(void) {
 void alias(char *start, const char *copy, size_t size) {
 	const struct arena *arena = arena_of((uintptr_t)copy);
 	struct view view = {
-		.address = (uintptr_t)arena->base,
+		.address = arena->address,
 		.token = arena->token,
 		.start = start,
 		.offset = (size_t)(copy - arena->base),

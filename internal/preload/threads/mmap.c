@@ -5,6 +5,7 @@
 #include "mappings.h"
 #include "procfs.h"
 #include "rpc.h"
+#include "sparse.h"
 #include "scratch.h"
 
 /* Advice of madvise that older headers lack. */
@@ -57,11 +58,14 @@ static bool is_from_malloc(struct range range, const char *start, size_t size) {
 	return arena_contains(arena, last_byte);
 }
 
-/* clear fills a mapping with zeros. For that, only this rank needs to write to it. */
+/* clear fills a mapping with zeros. A sparse heap frees its pages. Otherwise only this rank needs to write to it. */
 static void clear(const struct mapping *m) {
 	size_t size = (size_t)(m->end - m->start);
-	bool restricted = m->prot != READ_WRITE;
+	if (heap_is_sparse && discard_pages(m->start, size)) {
+		return;
+	}
 
+	bool restricted = m->prot != READ_WRITE;
 	if (restricted) {
 		raw(SYS_mprotect, m->start, size, READ_WRITE);
 	}
@@ -100,6 +104,15 @@ static void check_second_mapping(const struct source *source) {
 	}
 }
 
+/* Every Java runtime maps a file in which it publishes its counters for tools such as jps. If that fails, it silently keeps them
+ * in private memory. */
+static bool is_java_counters(int fd) {
+	static const char prefix[] = "/tmp/hsperfdata_";
+	struct path path;
+	path_of(fd, &path);
+	return strncmp(path.text, prefix, sizeof prefix - 1) == 0;
+}
+
 /* check_file completes a source. It returns 0 if a copy can stand in for a mapping of the file, or the error that the kernel
  * would return. It refuses the program if the mapping is valid, but needs the file itself. */
 static long check_file(struct source *source, int prot, int flags) {
@@ -131,6 +144,9 @@ static long check_file(struct source *source, int prot, int flags) {
 
 	/* Even a read-only mapping of such a descriptor could be made writable later. */
 	source->scratch = shared && read_write;
+	if (source->scratch && is_java_counters(fd)) {
+		return -ENODEV;
+	}
 	if (source->scratch && !is_scratch_file(fd)) {
 		refuse_file(fd, "with MAP_SHARED while it is open for writing; that works only for a file that the program has created "
 		                "in /dev/shm, and has not sent to another process");

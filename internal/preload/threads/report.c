@@ -13,34 +13,36 @@ enum { MIN_PERCENT = 33 }; /* of the waits and the processor time together */
 
 enum { CLASSES = 64 }; /* at least the number of size classes in shared_malloc.c */
 
-/* waits_in returns the nanoseconds for which this rank's node has waited for each unit of an arena, and stores the number of
- * units. That is 0 if the arena does not exist, or mapd does not answer. The caller frees the result. */
-static int64_t *waits_in(struct arena *arena, size_t *units) {
-	bool exists = arena->base && arena_contains(arena, 0); /* this also updates its size */
-	*units = exists ? arena->size / UNIT : 0;
-	if (*units == 0) {
+/* The time for which this rank's node has waited for the pages of one unit. */
+struct unit_wait {
+	uint64_t unit;
+	int64_t nanoseconds;
+};
+
+static int ask_for_waits(const struct arena *arena, struct unit_wait *waits, size_t *count) {
+	struct call call = {
+		.request = {.op = WAITED_UNITS, .args = {arena->address, arena->token, *count}},
+		.into = waits,
+		.into_size = *count * sizeof *waits,
+	};
+	int result = ctl_call(&call);
+	*count = result == 0 ? call.reply.args[0] : 0;
+	return result;
+}
+
+/* waits_in returns the waits in an arena, in ascending order, and stores their number. That is 0 if the arena does not exist, or
+ * mapd does not answer. The caller frees the result. */
+static struct unit_wait *waits_in(const struct arena *arena, size_t *count) {
+	*count = 0;
+	if (!arena->base || ask_for_waits(arena, NULL, count) != 0 || *count == 0) {
 		return NULL;
 	}
 
-	size_t size = *units * sizeof(int64_t);
-	int64_t *waits = __libc_calloc(1, size);
-	struct call call = {
-		.request = {.op = WAITED, .args = {(uintptr_t)arena->base, arena->token, *units, pid_for_mapd}},
-		.into = waits,
-		.into_size = size,
-	};
-	if (ctl_call(&call) != 0) {
-		*units = 0;
-	}
+	size_t capacity = *count;
+	struct unit_wait *waits = __libc_calloc(capacity, sizeof *waits);
+	ask_for_waits(arena, waits, count);
+	*count = least(*count, capacity);
 	return waits;
-}
-
-static int64_t sum(const int64_t *waits, size_t first, size_t end) {
-	int64_t total = 0;
-	for (size_t unit = first; unit < end; unit++) {
-		total += waits[unit];
-	}
-	return total;
 }
 
 /* total_wait returns the nanoseconds for which this rank has waited for pages. */
@@ -48,9 +50,11 @@ static long total_wait(struct rpc *call) {
 	(void)call;
 	int64_t total = 0;
 	for (struct arena *arena = arenas; arena < arenas + COUNT(arenas); arena++) {
-		size_t units;
-		int64_t *waits = waits_in(arena, &units);
-		total += sum(waits, 0, units);
+		size_t count;
+		struct unit_wait *waits = waits_in(arena, &count);
+		for (size_t i = 0; i < count; i++) {
+			total += waits[i].nanoseconds;
+		}
 		__libc_free(waits);
 	}
 	return total;
@@ -76,22 +80,24 @@ static void rank_run(struct ranking *ranking, struct run *run, int64_t wait) {
 }
 
 static void rank_arena(struct ranking *ranking, struct arena *arena) {
-	size_t units;
-	int64_t *waits = waits_in(arena, &units);
+	size_t count;
+	struct unit_wait *waits = waits_in(arena, &count);
 
-	/* Looking for a run can cost a page fault, so the search ends at the last unit with a wait. */
-	while (units > 0 && waits[units - 1] == 0) {
-		units--;
-	}
-
-	size_t unit = 0;
-	while (unit < units) {
-		struct run *run = run_of(arena->base + unit * UNIT);
-		size_t length = run && run->units > 1 ? run->units : 1;
-		if (run) {
-			rank_run(ranking, run, sum(waits, unit, least(unit + length, units)));
+	/* Looking at a run can cost a page fault, so the search ends at the last unit with a wait. */
+	size_t end = 0;
+	for (size_t i = 0; i < count;) {
+		size_t first = next_used(arena, end);
+		struct run *run = first == SIZE_MAX ? NULL : run_of(arena->base + first * UNIT);
+		if (!run) {
+			break; /* no run is left, or another thread is changing the heap */
 		}
-		unit += length;
+
+		end = first + greatest(run->units, 1);
+		int64_t sum = 0;
+		for (; i < count && waits[i].unit < end; i++) {
+			sum += waits[i].unit >= first ? waits[i].nanoseconds : 0;
+		}
+		rank_run(ranking, run, sum);
 	}
 	__libc_free(waits);
 }

@@ -2,6 +2,7 @@
 #include "survey.h"
 #include "procfs.h"
 #include "signals.h"
+#include "sparse.h"
 
 #include <sys/resource.h>
 
@@ -12,7 +13,7 @@ enum {
 	OVERFLOW_REACH = 16 * UNLIMITED_STACK, /* a fault within this distance below that stack counts as its overflow */
 };
 
-/* The addresses from LIBRARY up to here are dmalloc's: the library, its private memory, and the heap. */
+/* The addresses from SPARSE_BASE up to here are dmalloc's: a sparse heap, the library, its private memory, and other heaps. */
 #define HEAP_END ((uintptr_t)0x540000000000)
 
 struct survey survey;
@@ -100,7 +101,7 @@ static void survey_line(const char *line) {
 		survey.vdso = part;
 	}
 	bool of_kernel = strncmp(path, "[v", 2) == 0; /* [vdso], [vvar], [vsyscall] and the like */
-	bool of_dmalloc = (uintptr_t)part.start >= LIBRARY && (uintptr_t)part.start < HEAP_END;
+	bool of_dmalloc = (uintptr_t)part.start >= SPARSE_BASE && (uintptr_t)part.start < HEAP_END;
 	if (of_kernel || of_dmalloc) {
 		return;
 	}

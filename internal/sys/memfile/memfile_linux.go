@@ -2,6 +2,7 @@ package memfile
 
 import (
 	"fmt"
+	"iter"
 	"strconv"
 	"unsafe"
 
@@ -101,6 +102,25 @@ func (f File) Punch(at, size int) {
 	_, _, errno := unix.RawSyscall6(unix.SYS_FALLOCATE, uintptr(f), mode, uintptr(at), uintptr(size), 0, 0)
 	if errno != 0 {
 		must("discard pages", errno)
+	}
+}
+
+// Data iterates in ascending order over the parts of the bytes [from, to) that are not in holes.
+func (f File) Data(from, to int) iter.Seq2[int, int] {
+	return func(yield func(int, int) bool) {
+		for at := int64(from); at < int64(to); {
+			start, err := unix.Seek(int(f), at, unix.SEEK_DATA)
+			if err == unix.ENXIO || start >= int64(to) { // only a hole is left
+				return
+			}
+			must("find data in a file", err)
+
+			at, err = unix.Seek(int(f), start, unix.SEEK_HOLE)
+			must("find a hole in a file", err)
+			if !yield(int(start), min(int(at), to)) {
+				return
+			}
+		}
 	}
 }
 

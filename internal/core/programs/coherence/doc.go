@@ -23,6 +23,7 @@
 //   - To punch a page is to revoke all access to it and discard its contents.
 //   - A recall asks the home to give units back to the log, because a client's request needs them.
 //   - A scratch mapping is the heap of a parallel program. A unit of it is blank if the log has only zeros for it.
+//   - A sparse mapping is a scratch mapping that the log stores nothing of. A page of it is blank if no node has it.
 //   - mapd is the daemon that runs this protocol on each member.
 //
 // Every failure is handled by starting a new epoch. Each Holder reports its page table, and a new Home rebuilds its state from
@@ -40,6 +41,8 @@
 //	COHERENCE8  A resize starts a new epoch. The units that it removes, shortens or regroups are not lent at that moment.
 //	COHERENCE9  The version that replaces a lost page has all writes of the present members that set KeepSpares. A lock in the page
 //	        therefore never forgets a holder that is alive.
+//	COHERENCE10 A sparse mapping takes time and memory only for the pages that have been touched. The home grants a blank page
+//	        only within its quota. Once a Discard is answered, no node has a copy or a spare of what the pages contained.
 //
 // The caller must guarantee two things. Within an epoch, messages from one node to another arrive in order, and none is
 // delivered after a lost one. A Holder is frozen before the log marks its node as absent.

@@ -20,6 +20,13 @@ func Create(a message.Addr, token uint64, home message.NodeID, c message.FileCha
 	m.File = &f
 	if c.Reserve != 0 { // a scratch mapping; Reserve is the size to which it can grow
 		m.Reserve = min(max(c.Reserve, m.Size), message.WindowSize)
+		m.Job = c.Job
+	}
+	if m.Scratch() && c.Span != 0 {
+		// The only unit stands for all pages. It stays lent for writing, so the mapping remembers every absent member.
+		m.Span = min(c.Span, message.SparseSize)
+		m.Reserve = m.Size
+		m.Units[0] = message.Unit{Loan: message.LentToWrite, Blank: true}
 	}
 	return m
 }

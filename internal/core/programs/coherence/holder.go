@@ -1,6 +1,7 @@
 package coherence
 
 import (
+	"iter"
 	"maps"
 	"slices"
 
@@ -17,6 +18,9 @@ type Memory interface {
 	Stow(first, n int) []byte    // copies pages to their spares, and returns the spares
 	Unstow(first, n int)         // copies spares to their pages
 	Forget(first, n int)         // discards the spares
+	// Extents iterates in ascending order over the parts of the pages [first, end) in which the table can have entries other
+	// than 0. The Holder scans only those, because the table of a sparse mapping is huge.
+	Extents(first, end int) iter.Seq2[int, int]
 }
 
 // maxPendingWants limits a node's unanswered Want messages.
@@ -41,7 +45,7 @@ var zeros [MaxRun * message.PageSize]byte
 //	Bytes, Zeros, Upgrade     the reply to a Want: the page becomes Shared, or Exclusive for a write
 //	Downgrade, Give to read   it becomes Shared
 //	Give to write, to node n  it becomes spareFor+n, and Absent once Settled confirms its arrival
-//	Drop                      it becomes Absent
+//	Drop, Erase               it becomes Absent
 //	Freeze                    a valid page becomes a spare
 //	Revive, Forget            the home's recovery makes a spare Shared, or Absent
 //
@@ -70,14 +74,26 @@ type pageRun struct{ first, n int }
 // Holder may have been killed between updating the table and punching.
 func NewHolder(self message.NodeID, table []Entry, mem Memory, out Sender) *Holder {
 	h := &Holder{self: self, table: table, mem: mem, out: out, given: map[int]struct{}{}}
-	// Runs calls its last argument for each run of consecutive pages that have the same state.
-	Runs(0, len(table), h.State, func(first, n int, s State) {
+	h.stateRuns(func(first, n int, s State) {
 		if !s.Valid() {
 			mem.Punch(first, n)
 		}
 	})
 	return h
 }
+
+// extents iterates over the used parts of the table.
+func (h *Holder) extents() iter.Seq2[int, int] { return h.mem.Extents(0, len(h.table)) }
+
+// stateRuns calls f for each run of consecutive pages that have the same state, in the used parts of the table.
+func (h *Holder) stateRuns(f func(first, n int, s State)) {
+	for first, end := range h.extents() {
+		Runs(first, end, h.State, f)
+	}
+}
+
+// report sends the table to the home.
+func (h *Holder) report() { h.SendToHome(Message{Kind: Have, Data: reportOf(h.table, h.extents())}) }
 
 // State returns the state of the node's copy of a page.
 func (h *Holder) State(page int) State { return h.table[page].State() }
@@ -87,13 +103,13 @@ func (h *Holder) Begun() bool { return h.begun }
 
 // PageCounts counts the valid pages and the spares.
 func (h *Holder) PageCounts() (valid, spares int) {
-	for _, e := range h.table {
-		if e.State().Valid() {
-			valid++
-		} else if e.State() != Absent {
-			spares++
+	h.stateRuns(func(_, n int, s State) {
+		if s.Valid() {
+			valid += n
+		} else if s != Absent {
+			spares += n
 		}
-	}
+	})
 	return valid, spares
 }
 
@@ -105,22 +121,22 @@ func (h *Holder) Enter(m *message.Mapping) {
 	h.pendingWants = nil
 
 	// The valid copies are known to be up to date at the start of the epoch (COHERENCE5).
-	for i, e := range h.table {
-		if e.State().Valid() {
-			h.table[i] = entry(e.State(), firstStamp(m.Epoch))
+	h.stateRuns(func(first, n int, s State) {
+		if s.Valid() {
+			h.setEntries(Message{First: first, Pages: n, Stamp: firstStamp(m.Epoch)}, s)
 		}
-	}
+	})
 
 	h.releaseSpares(0) // no stamp is below 0, so this releases only the spares of pages that have returned to this node
 	clear(h.given)     // the home's recovery decides what happens to the other spares
-	h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
+	h.report()
 }
 
 // Freeze leaves the epoch and revokes the programs' access to all pages. The pages become spares, which the recovery of the next
 // epoch revives or discards.
 func (h *Holder) Freeze() {
 	h.epoch, h.begun = 0, false
-	Runs(0, len(h.table), h.State, func(first, n int, s State) {
+	h.stateRuns(func(first, n int, s State) {
 		if s == Exclusive {
 			h.mem.Protect(first, n) // stop the writes before the page is copied to its spare
 		}
@@ -130,7 +146,7 @@ func (h *Holder) Freeze() {
 	//
 	// No other node can have a newer version of an exclusive page. Its spare records that by naming this node as the recipient.
 	for _, step := range [][2]State{{Shared, spare}, {Exclusive, spareFor + State(h.self)}} { // from, to
-		Runs(0, len(h.table), h.State, func(first, n int, s State) {
+		h.stateRuns(func(first, n int, s State) {
 			if s == step[0] {
 				h.mem.Stow(first, n)
 				h.setState(first, n, step[1])
@@ -143,11 +159,11 @@ func (h *Holder) Freeze() {
 // Wipe discards everything that a frozen Holder has, after the log has dropped its node from the mapping. It reports whether that
 // included pages held exclusively, whose writes no other node has seen.
 func (h *Holder) Wipe() (unseen bool) {
-	for i, e := range h.table {
-		if e != 0 {
+	for first, end := range h.extents() {
+		for _, e := range h.table[first:end] {
 			unseen = unseen || e.recipient() == h.self // Freeze has made this node the recipient of its exclusive pages
-			h.table[i] = 0
 		}
+		clear(h.table[first:end])
 	}
 	h.mem.Forget(0, len(h.table))
 	return unseen
@@ -182,7 +198,7 @@ func (h *Holder) Wanted(page int) bool {
 // Handle processes a message. It returns false if it ignores the message as malformed or as part of another epoch (COHERENCE7).
 func (h *Holder) Handle(m Message) bool {
 	inEpoch := h.epoch != 0 && m.Epoch == h.epoch
-	validRange := m.First+m.Pages <= len(h.table) && m.Pages <= MaxRun
+	validRange := m.First+m.Pages <= len(h.table) && (m.Pages <= MaxRun || m.Kind == Erase)
 	validData := m.Kind != Bytes || len(m.Data) == m.Pages*message.PageSize
 	if !inEpoch || !validRange || !validData {
 		return false
@@ -190,7 +206,7 @@ func (h *Holder) Handle(m Message) bool {
 
 	switch m.Kind {
 	case Survey: // the home asks for the table
-		h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
+		h.report()
 	case Begin:
 		h.begun = true
 	case Give: // send the pages to m.Node
@@ -203,6 +219,13 @@ func (h *Holder) Handle(m Message) bool {
 			h.setState(m.First, m.Pages, Absent)
 		}
 		h.mem.Punch(m.First, m.Pages)
+		h.SendToHome(Message{Kind: Done, First: m.First})
+	case Erase:
+		for first, end := range h.mem.Extents(m.First, m.First+m.Pages) {
+			clear(h.table[first:end])
+		}
+		h.mem.Punch(m.First, m.Pages)
+		h.mem.Forget(m.First, m.Pages)
 		h.SendToHome(Message{Kind: Done, First: m.First})
 	case Downgrade: // the home wants to save the pages in the log
 		h.protect(m)

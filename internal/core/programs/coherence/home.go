@@ -82,7 +82,7 @@ type Home struct {
 	unreported memberSet // members whose tables have not arrived yet
 	present    memberSet // the members that are present in this epoch
 
-	pages      []pageInfo        // by page number
+	pages      pageTable         // by page number
 	locked     []bool            // by unit: its loan is being changed, so none of its pages is granted
 	lostUnits  []int             // the units that have a lost page, in ascending order
 	lostPages  int               // the number of lost pages
@@ -92,6 +92,12 @@ type Home struct {
 	wants      []want            // first come, first served
 	writeBacks []*writeBack      // the saves and returns of units that are in progress
 	recalls    []message.Recall  // the units that the log wants back
+
+	// Only for a sparse mapping (sparse.go).
+	touched  int        // the number of pages that are not blank
+	quota    int        // the limit for touched
+	starved  bool       // a request waits for a higher quota
+	discards []*discard // in the order of their arrival
 }
 
 // NewHome starts the epoch of m. previous is this node's Home from an earlier epoch, or nil.
@@ -102,7 +108,7 @@ func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
 		out:       out,
 		log:       log,
 		reports:   make([]report, len(m.Members)),
-		pages:     make([]pageInfo, m.Pages()),
+		pages:     pageTable{count: pagesOf(&m), chunks: map[int]*chunk{}},
 		locked:    make([]bool, len(m.Units)),
 		stamp:     firstStamp(m.Epoch),
 		transfers: map[int]*transfer{},
@@ -110,11 +116,13 @@ func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
 
 	// Any page that is lent for writing may be dirty, unless this node has been the home throughout and knows that it is clean.
 	sameHome := previous != nil && previous.m.HomeSince == m.HomeSince // HomeSince is the epoch in which the home was chosen
-	for i := range h.pages {
-		if m.Units[h.unit(i)].Loan == message.LentToWrite {
-			knownClean := sameHome && i < len(previous.pages) && !previous.pages[i].dirty
-			h.pages[i].dirty = !knownClean
-		}
+	if !sameHome {
+		previous = nil
+	}
+	if m.Sparse() {
+		h.inheritSparse(previous)
+	} else {
+		h.inheritDense(previous)
 	}
 
 	for i, x := range m.Members {
@@ -129,8 +137,16 @@ func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
 	return h
 }
 
+// inheritDense creates the record of every page. previous is nil unless this node has been the home since its epoch.
+func (h *Home) inheritDense(previous *Home) {
+	for i := range h.pages.count {
+		knownClean := previous != nil && i < previous.pages.count && !previous.pages.get(i).dirty
+		h.pages.at(i).dirty = h.m.Units[h.unit(i)].Loan == message.LentToWrite && !knownClean
+	}
+}
+
 // unit returns the unit that contains a page.
-func (h *Home) unit(page int) int { return page / h.m.UnitPages() }
+func (h *Home) unit(page int) int { return unitOf(&h.m, page) }
 
 // memberIndex returns the index of a present member in the mapping's Members, or -1.
 func (h *Home) memberIndex(n message.NodeID) int {
@@ -158,12 +174,12 @@ func (h *Home) NeedsNewEpoch() bool { return h.stamp-firstStamp(h.m.Epoch) >= 1<
 func (h *Home) Lost() (pages int, units []int) { return h.lostPages, h.lostUnits }
 
 // IsLost reports whether a page is lost (COHERENCE6).
-func (h *Home) IsLost(page int) bool { return h.pages[page].lost }
+func (h *Home) IsLost(page int) bool { return h.pages.get(page).lost }
 
 // Handle processes a message from a holder.
 func (h *Home) Handle(node message.NodeID, m Message) {
 	from := h.memberIndex(node)
-	if from < 0 || m.Epoch != h.m.Epoch || m.First+m.Pages > len(h.pages) {
+	if from < 0 || m.Epoch != h.m.Epoch || m.First+m.Pages > h.pages.count {
 		return
 	}
 
@@ -181,8 +197,10 @@ func (h *Home) Handle(node message.NodeID, m Message) {
 		if t.pendingAcks == 0 {
 			t.then(m.Data)
 		}
-	case m.Kind == Flush && m.Pages > 0: // a member asks to save pages in the log
+	case m.Kind == Flush && m.Pages > 0 && !h.m.Sparse(): // a member asks to save pages in the log
 		h.flush(from, m)
+	case m.Kind == Discard && m.Pages > 0 && h.m.Sparse():
+		h.discards = append(h.discards, &discard{pageRun: pageRun{m.First, m.Pages}, from: from, id: m.Stamp})
 	}
 	h.advance()
 }
@@ -205,6 +223,8 @@ func (h *Home) ReleaseSpares() {
 // is returned.
 func (h *Home) advance() {
 	for more := h.unreported == 0; more; { // nothing is served until all members have reported
+		h.advanceDiscards()
+		h.starved = false                             // until serve finds otherwise
 		h.wants = slices.DeleteFunc(h.wants, h.serve) // keeps the requests that must wait
 		more = h.advanceWriteBacks()                  // true if it has unlocked units, for which requests may be waiting
 	}
@@ -214,7 +234,7 @@ func (h *Home) advance() {
 // decides. A transfer covers only the leading pages that are in the same state as that one, and the holder asks again for the
 // rest.
 func (h *Home) serve(w want) bool {
-	p := h.pages[w.first]
+	p := h.pages.get(w.first)
 	to := memberSet(1) << w.from
 	need := message.LentToRead
 	if w.write {
@@ -222,12 +242,13 @@ func (h *Home) serve(w want) bool {
 	}
 	// A page is ready if the log has lent its unit as needed. Loans are ordered: a loan for writing also allows reading.
 	ready := func(page int) bool { return !h.locked[h.unit(page)] && h.m.Units[h.unit(page)].Loan >= need }
+	beforeDiscards := h.pagesBeforeDiscards(w.first)
 
 	switch {
 	case p.lost:
 		h.send(to, Message{Kind: Lost, First: w.first, Pages: 1})
 		return true
-	case p.busy:
+	case p.busy || beforeDiscards == 0:
 		return false
 	case !ready(w.first):
 		h.borrow(w.pageRun, need) // the request is served again when the loan arrives
@@ -242,14 +263,22 @@ func (h *Home) serve(w want) bool {
 	blank := func(page int) bool { return p.holders == 0 && h.m.Units[h.unit(page)].Blank }
 	if blank(w.first) {
 		// No other node uses blank pages yet, and a program reads them only to write them, so grant several for writing.
-		w.n = min(max(w.n, firstUse), len(h.pages)-w.first)
+		w.n = h.blankGrant(w.pageRun)
 		w.write = true
 	}
+	if w.n == 0 {
+		h.starved = true
+		return false
+	}
+	w.n = min(w.n, beforeDiscards)
 
 	// Extend the transfer over the following pages for as long as they are like the first.
 	n := 1
-	for n < w.n && h.pages[w.first+n] == p && ready(w.first+n) && blank(w.first+n) == blank(w.first) {
+	for n < w.n && h.pages.get(w.first+n) == p && ready(w.first+n) && blank(w.first+n) == blank(w.first) {
 		n++
+	}
+	if h.m.Sparse() && blank(w.first) {
+		h.touched += n
 	}
 	h.transferPages(pageRun{w.first, n}, p, w)
 	return true
@@ -313,7 +342,7 @@ func (h *Home) source(holders memberSet) memberSet {
 func (h *Home) beginTransfer(r pageRun, after pageInfo) *transfer {
 	after.busy = true
 	for i := range r.n {
-		h.pages[r.first+i] = after
+		*h.pages.at(r.first + i) = after
 	}
 	t := &transfer{pageRun: r, stamp: h.nextStamp()}
 	h.transfers[r.first] = t
@@ -333,7 +362,7 @@ func (h *Home) sendAndAwait(t *transfer, to memberSet, m Message, then func(data
 
 func (h *Home) endTransfer(t *transfer) {
 	for i := range t.n {
-		h.pages[t.first+i].busy = false
+		h.pages.at(t.first + i).busy = false
 	}
 	delete(h.transfers, t.first)
 }

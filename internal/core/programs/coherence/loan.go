@@ -150,15 +150,13 @@ func (h *Home) runStage(wb *writeBack) bool {
 
 	// The pages of the current batch are [first, end).
 	first := wb.next * h.m.UnitPages()
-	end := min(wb.lockedEnd*h.m.UnitPages(), len(h.pages))
+	end := min(wb.lockedEnd*h.m.UnitPages(), h.pages.count)
 	switch wb.stage {
 	case stageLock:
 		return h.lockUnits(wb)
 	case stageDrain:
-		for _, t := range h.transfers {
-			if t.first < end && first < t.first+t.n {
-				return false
-			}
+		if h.transferring(first, end) {
+			return false
 		}
 		wb.cursor = first
 	case stageSave:
@@ -169,13 +167,23 @@ func (h *Home) runStage(wb *writeBack) bool {
 		h.returnUnits(wb, message.LentToRead)
 	case stageInvalidate:
 		for i := first; i < end; i++ { // the log now has these pages
-			h.pages[i].dirty = false
+			h.pages.at(i).dirty = false
 		}
 		h.invalidateCopies(wb, first, end)
 	case stageReturn:
 		h.returnUnits(wb, wb.loan)
 	}
 	return true
+}
+
+// transferring reports whether a transfer overlaps the pages [first, end).
+func (h *Home) transferring(first, end int) bool {
+	for _, t := range h.transfers {
+		if t.first < end && first < t.first+t.n {
+			return true
+		}
+	}
+	return false
 }
 
 // lockUnits locks the next batch of units that need work, and reports whether there is one. It skips units that contain a lost
@@ -215,8 +223,8 @@ func (h *Home) save(wb *writeBack, end int) {
 	for wb.cursor < end && wb.inFlight < maxConcurrentSaves {
 		// Take the next run of pages that are in the same state.
 		r := pageRun{wb.cursor, 1}
-		p := h.pages[wb.cursor]
-		for r.first+r.n < end && r.n < MaxRun && h.pages[r.first+r.n] == p {
+		p := h.pages.get(wb.cursor)
+		for r.first+r.n < end && r.n < MaxRun && h.pages.get(r.first+r.n) == p {
 			r.n++
 		}
 		wb.cursor += r.n
@@ -239,7 +247,7 @@ func (h *Home) save(wb *writeBack, end int) {
 
 // invalidateCopies tells the members in wb.invalidate to drop their copies, which by now equal the log's version.
 func (h *Home) invalidateCopies(wb *writeBack, first, end int) {
-	holdersOf := func(page int) memberSet { return h.pages[page].holders }
+	holdersOf := func(page int) memberSet { return h.pages.get(page).holders }
 	Runs(first, end, holdersOf, func(first, n int, holders memberSet) {
 		if holders&wb.invalidate == 0 {
 			return

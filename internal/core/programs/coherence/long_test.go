@@ -5,6 +5,7 @@ package coherence
 import "testing"
 
 func TestManyHistories(t *testing.T) {
-	runHistories(t, 1500, false)
-	runHistories(t, 1500, true)
+	runHistories(t, 1500, ordinaryMapping)
+	runHistories(t, 1500, scratchMapping)
+	runHistories(t, 1500, sparseMapping)
 }

@@ -12,10 +12,11 @@ type Kind uint8
 
 // Messages to the home.
 const (
-	Have  Kind = iota + 1 // Data is the sender's table
-	Want                  // requests the pages, or a prefix of them; the reply is Bytes, Zeros, Upgrade, AlreadyHeld or Lost
-	Done                  // acknowledges the command for the pages at First; after Downgrade, Data has their contents
-	Flush                 // save the pages in the log; with Write, also invalidate the sender's copies. Stamp is the request ID
+	Have    Kind = iota + 1 // Data is the sender's table
+	Want                    // requests the pages, or a prefix of them; the reply is Bytes, Zeros, Upgrade, AlreadyHeld or Lost
+	Done                    // acknowledges the command for the pages at First; after Downgrade, Data has their contents
+	Flush                   // save the pages in the log; with Write, also invalidate the sender's copies. Stamp is the request ID
+	Discard                 // make the pages of a sparse mapping blank again; the reply is Flushed. Stamp is the request ID
 )
 
 // Messages to holders.
@@ -32,13 +33,14 @@ const (
 	Revive                       // turn the spares into shared copies
 	Forget                       // discard the spares
 	Settled                      // all pages that were sent before Stamp have arrived
-	Flushed                      // Flush is complete; Write is set if it skipped lost pages
+	Flushed                      // Flush or Discard is complete; Write is set if it skipped lost pages
 	Wake                         // wake up to Pages programs that wait at offset Stamp; handled by the caller, in any epoch
 	Ask                          // the caller's question about locks; Stamp is the request ID
 	Answer                       // the answer to Ask, in Write
 	Robust                       // programs keep robust mutexes in the memory
 	Prefetch                     // a program of the receiver will write the page First
 	Zeros                        // like Bytes, for blank pages
+	Erase                        // discard the copies and the spares of any number of pages
 	Datagram                     // Data is a message from one program to another; handled by the caller, in any epoch
 )
 
@@ -49,7 +51,7 @@ func (k Kind) ForHome() bool { return k < Survey }
 func (k Kind) ForLocks() bool { return k >= Ask && k <= Prefetch }
 
 // Takes reports whether messages of this kind revoke the programs' read or write access to pages.
-func (k Kind) Takes() bool { return k == Give || k == Drop || k == Downgrade }
+func (k Kind) Takes() bool { return k == Give || k == Drop || k == Downgrade || k == Erase }
 
 // MaxRun is the maximum number of pages that one message transfers.
 const MaxRun = 256

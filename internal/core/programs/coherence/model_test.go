@@ -2,8 +2,11 @@ package coherence
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
+	"iter"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -38,7 +41,17 @@ type world struct {
 	deaths        int
 	losses        int
 	keepSpares    bool
+	discarding    pendingDiscard
 }
+
+// mappingKind selects the mapping of a history.
+type mappingKind string
+
+const (
+	ordinaryMapping mappingKind = "ordinary"
+	scratchMapping  mappingKind = "scratch"
+	sparseMapping   mappingKind = "sparse"
+)
 
 type link struct {
 	queue  []Message
@@ -94,6 +107,18 @@ func (n *machine) Fill(first int, data []byte) { decode(n.bytes[first:], data); 
 func (n *machine) Unstow(first, k int)         { copy(n.bytes[first:], n.spares[first:][:k]); n.interleave() }
 func (n *machine) Forget(first, k int)         { n.interleave(); clear(n.spares[first:][:k]) }
 func (n *machine) Read(first, k int) []byte    { defer n.interleave(); return encode(n.bytes[first:][:k]) }
+
+// Extents yields as little as it may.
+func (n *machine) Extents(first, end int) iter.Seq2[int, int] {
+	return func(yield func(int, int) bool) {
+		for page := first; page < end; page++ {
+			used := n.table[page] != 0 || n.reads[page]
+			if used && !yield(page, page+1) {
+				return
+			}
+		}
+	}
+}
 
 func (n *machine) Protect(first, k int) {
 	if n.interleave(); n.bug != "copies before it protects" {
@@ -183,6 +208,9 @@ func (w *world) use(who string, page int, word *uint64, write bool) {
 }
 
 func (n *machine) access(page int, write bool) {
+	if n.discarding.covers(page) { // its contents are undefined
+		return
+	}
 	for _, x := range n.nodes {
 		if n.keepSpares && n.bytes[page] < x.written[page] {
 			panic(violation(fmt.Sprintf("node %s reads %d in page %d, where node %s has written %d", n.id, n.bytes[page], page, x.id, x.written[page])))
@@ -207,7 +235,7 @@ func (n *machine) touch(page int, write bool) bool {
 		return false
 	}
 	n.access(page, write)
-	return true
+	return !n.discarding.covers(page)
 }
 
 // clientAccess simulates a client's read or write through the log. It returns false if the client has to wait for a recall.
@@ -227,7 +255,7 @@ func (w *world) clientAccess(page int, write bool) bool {
 }
 
 func (n *machine) memberStep() message.MapStep {
-	s := message.MapStep{Member: message.Mapper{Node: n.id, Session: n.session}, Scratch: true}
+	s := message.MapStep{Member: message.Mapper{Node: n.id, Session: n.session}, Scratch: true, Sparse: true}
 	if x := n.m.Member(n.id); x != nil {
 		s.Member.Joined = x.Joined
 	}
@@ -263,6 +291,7 @@ func (n *machine) renew() {
 	}
 	if n.home != nil {
 		n.home.Recall(n.recalls)
+		n.changeQuota()
 	}
 }
 
@@ -284,8 +313,15 @@ func (n *machine) receive(from int) {
 		if n.home != nil && n.epoch != 0 {
 			n.home.Handle(message.NodeID(from), m)
 		}
-	case n.holder.Handle(m) && m.Kind == Lost:
+	case m.Kind == Erase && n.bug == "erases only valid copies" && !n.holder.State(m.First).Valid():
+		n.holder.SendToHome(Message{Kind: Done, First: m.First})
+	case !n.holder.Handle(m):
+	case m.Kind == Lost:
 		n.losses++
+	case m.Kind == Begin:
+		n.sendDiscard()
+	case m.Kind == Flushed:
+		n.discarded(m.Stamp)
 	}
 }
 
@@ -322,6 +358,9 @@ func (n *machine) injectFault(deadly bool) {
 func (w *world) accept() {
 	for _, page := range Unsaved(w.m) {
 		w.mayBeStale[page] = true
+	}
+	for page := range modelPages {
+		w.mayBeStale[page] = w.mayBeStale[page] || w.m.Sparse() // its one unit has all pages
 	}
 	for _, x := range w.m.Absent() {
 		if x := w.m.Member(x.Node); x != nil && x.Left != 0 {
@@ -362,6 +401,8 @@ func (w *world) randomEvent(users, deadly bool) {
 	case !users:
 	case x < 395:
 		n.touch(page, write)
+	case x < 398 && w.m.Sparse():
+		n.discard(page)
 	case x < 398:
 		w.clientAccess(page, write)
 	case x < 399:
@@ -391,7 +432,7 @@ func (w *world) growScratch() {
 	w.m, _ = Change(w.m, message.FileChange{Request: 1, Size: &size})
 }
 
-func runHistory(seed uint64, bug string, scratch bool) (w *world, found violation) {
+func runHistory(seed uint64, bug string, kind mappingKind) (w *world, found violation) {
 	defer func() {
 		if r := recover(); r != nil {
 			var ok bool
@@ -400,13 +441,17 @@ func runHistory(seed uint64, bug string, scratch bool) (w *world, found violatio
 			}
 		}
 	}()
-	w = &world{rng: rand.New(rand.NewPCG(seed, 18)), bug: bug, keepSpares: seed%4 >= 2, m: Open(message.HeapBase, modelPages*message.PageSize, 1, 0)}
+	w = &world{rng: rand.New(rand.NewPCG(seed, 18)), bug: bug, m: Open(message.HeapBase, modelPages*message.PageSize, 1, 0)}
+	w.keepSpares = seed%4 >= 2 && kind != sparseMapping
 	for i := range w.nodes {
 		w.nodes[i] = &machine{world: w, id: message.NodeID(i), session: 1}
 		w.nodes[i].restart()
 	}
-	if scratch {
+	switch kind {
+	case scratchMapping:
 		w.growScratch()
+	case sparseMapping:
+		w.m = newSparse(w.m.Size)
 	}
 	for range 10_000 {
 		w.randomEvent(true, seed%2 == 1)
@@ -420,25 +465,26 @@ func runHistory(seed uint64, bug string, scratch bool) (w *world, found violatio
 	for page := range modelPages {
 		w.recalls = nil
 		w.runUntil("a program", func() bool { return w.nodes[page%modelNodes].touch(page, true) })
-		w.runUntil("a client", func() bool { return w.clientAccess(page, true) })
+		w.runUntil("a client", func() bool { return w.m.Sparse() || w.clientAccess(page, true) })
 	}
 	return w, ""
 }
 
-// TestHistories checks COHERENCE1 to COHERENCE7, and COHERENCE9: no read returns a stale value unless a user has accepted it, and every page becomes
+// TestHistories checks COHERENCE1 to COHERENCE7, COHERENCE9 and COHERENCE10: no read returns a stale value unless a user has accepted it, and every page becomes
 // usable again after the faults.
 func TestHistories(t *testing.T) {
 	slow.Skip(t)
-	runHistories(t, *seeds, false)
-	runHistories(t, *seeds, true)
+	runHistories(t, *seeds, ordinaryMapping)
+	runHistories(t, *seeds, scratchMapping)
+	runHistories(t, *seeds, sparseMapping)
 }
 
-func runHistories(t *testing.T, count int, scratch bool) {
+func runHistories(t *testing.T, count int, kind mappingKind) {
 	writes, losses := uint64(0), 0
 	for seed := range uint64(count) {
-		w, wrong := runHistory(seed, "", scratch)
+		w, wrong := runHistory(seed, "", kind)
 		if wrong != "" {
-			t.Fatalf("seed %d, scratch %v: %s", seed, scratch, wrong)
+			t.Fatalf("seed %d, %s mapping: %s", seed, kind, wrong)
 		}
 		writes, losses = writes+w.writes, losses+w.losses
 	}
@@ -448,10 +494,11 @@ func runHistories(t *testing.T, count int, scratch bool) {
 }
 
 func TestPlantedBugsAreFound(t *testing.T) {
-	for _, bug := range []string{"copies before it protects", "answers before it punches", "keeps no spare", "takes steps of an old epoch", "overlooks dead members", "does not freeze", "forgets its last version", "keeps a saved unit blank"} {
+	for _, bug := range []string{"copies before it protects", "answers before it punches", "keeps no spare", "takes steps of an old epoch", "overlooks dead members", "does not freeze", "forgets its last version", "keeps a saved unit blank", "erases only valid copies"} {
+		kinds := map[string]mappingKind{"keeps a saved unit blank": scratchMapping, "erases only valid copies": sparseMapping}
 		wrong := violation("")
 		for seed := uint64(0); seed < 2000 && wrong == ""; seed++ {
-			_, wrong = runHistory(seed, bug, bug == "keeps a saved unit blank")
+			_, wrong = runHistory(seed, bug, cmp.Or(kinds[bug], ordinaryMapping))
 		}
 		if wrong == "" {
 			t.Errorf("a node or log that %s is not found", bug)
@@ -460,7 +507,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 }
 
 func FuzzMessages(f *testing.F) {
-	for _, m := range []Message{{Kind: Want, Epoch: 1, Pages: 2, Write: true}, {Kind: Have, Epoch: 1, Data: reportOf([]Entry{1, 2, 3, 4})}, {Kind: Drop, Epoch: 1, First: 5, Pages: 1}} {
+	for _, m := range []Message{{Kind: Want, Epoch: 1, Pages: 2, Write: true}, {Kind: Have, Epoch: 1, Data: reportOf([]Entry{1, 2, 3, 4}, maps.All(map[int]int{0: 4}))}, {Kind: Drop, Epoch: 1, First: 5, Pages: 1}} {
 		f.Add(m.Append(nil))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

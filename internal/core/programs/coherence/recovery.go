@@ -18,6 +18,13 @@ func (h *Home) rebuild() {
 		safeStamp = max(safeStamp, firstStamp(x.Left))
 	}
 
+	// In a sparse mapping, only the pages that a member has, or that the previous home knew, need a record.
+	for n := range h.present.all() {
+		for first, end := range h.reports[n].copies {
+			h.pages.create(first, end)
+		}
+	}
+
 	// Decide page by page. Runs groups consecutive pages with the same decision, so that one message covers them.
 	entries := make([]Entry, len(h.m.Members)) // each member's entry for the current page
 	stamp := h.nextStamp()                     // for the revived copies
@@ -33,10 +40,15 @@ func (h *Home) rebuild() {
 		}
 		return last
 	}
-	Runs(0, len(h.pages), decide, func(first, n int, v spareDecision) {
-		h.send(v.revive, Message{Kind: Revive, First: first, Pages: n, Stamp: stamp})
-		h.send(v.forget, Message{Kind: Forget, First: first, Pages: n})
-	})
+	for first, end := range h.pages.extents(0, h.pages.count) {
+		Runs(first, end, decide, func(first, n int, v spareDecision) {
+			h.send(v.revive, Message{Kind: Revive, First: first, Pages: n, Stamp: stamp})
+			h.send(v.forget, Message{Kind: Forget, First: first, Pages: n})
+		})
+	}
+	if h.m.Sparse() {
+		h.recoverSparse()
+	}
 
 	h.reports = nil
 	h.send(h.present, Message{Kind: Begin})
@@ -47,7 +59,7 @@ func (h *Home) rebuild() {
 // it is at least as new as safeStamp, so no absent member can have a newer one. Or it was sent to a present member that never
 // received it, so no node can have changed it since. Otherwise the page is lost (COHERENCE6).
 func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecision {
-	p := &h.pages[i]
+	p := h.pages.at(i)
 	u := h.unit(i)
 	var spares, owner memberSet              // owner is the member that has best; it is empty for the log's version
 	best := entry(spare, h.m.Units[u].Floor) // the log's version, unless a spare is newer

@@ -64,9 +64,15 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	x := m.Member(s.Member.Node)
 	present := x != nil && x.Left == 0 && x.Session == s.Member.Session // the step names a present member, in its current session
 
+	// In MapJoin, s.Scratch and s.Sparse say which kinds of mappings the member supports.
+	unsupported := (m.Scratch() && !s.Scratch) || (m.Sparse() && !s.Sparse)
+	movesPages := step == message.MapLend || step == message.MapReturn || step == message.MapSave
+
 	// The order matters for MapJoin and MapClose, which have two cases each. A step that matches no case only normalizes m.
 	switch {
-	case step == message.MapJoin && m.Scratch() && !s.Scratch: // here, s.Scratch says that the member supports scratch mappings
+	case movesPages && m.Sparse():
+		return nil, message.Errorf(message.InvalidArgument, "the company stores no pages of the sparse mapping at %s", m.Address)
+	case step == message.MapJoin && unsupported:
 		return nil, message.Errorf(message.Unsupported, "the mapd of node %s is from an older dmalloc, and cannot use the heap of a job; end the node's programs, and restart it",
 			s.Member.Node)
 	case step == message.MapJoin:
@@ -88,7 +94,7 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	case step == message.MapAccept: // the user accepts the loss of the absent members' pages
 		m.Epoch++
 		forgetAbsent(&m, m.Epoch)
-		if !m.Attended() {
+		if !m.Attended() && !m.Sparse() {
 			clear(m.Units) // no unit is lent any longer
 		}
 	case step == message.MapUnlink:
@@ -214,6 +220,8 @@ func forgetAbsent(m *message.Mapping, epoch uint64) {
 func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 	m := Open(old.Address, old.Size, token, old.Home)
 	m.Reserve = old.Reserve
+	m.Span = old.Span
+	m.Job = old.Job
 	m.Units = make([]message.Unit, len(old.Units))
 	m.Epoch = 1
 	// A dead member that left after the loans below began makes recovery treat every page as lost.
@@ -226,7 +234,7 @@ func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 
 // Check returns an error if the mapping is inconsistent.
 func Check(m *message.Mapping) error {
-	validSize := m.Size != 0 && max(m.Size, m.Reserve) <= message.WindowSize
+	validSize := m.Size != 0 && max(m.Size, m.Reserve) <= message.WindowSize && m.Span <= message.SparseSize
 	exceedsReserve := m.Scratch() && m.Size > m.Reserve
 	aligned := m.Address%message.PageSize == 0
 	if !validSize || exceedsReserve || !aligned || len(m.Members) > message.MaxMappers {
@@ -260,7 +268,7 @@ func LostPageError(m *message.Mapping, name string, page int, nowMS int64) *mess
 	slices.Sort(nodes)
 
 	name, age := cmp.Or(name, m.Address.String()), "an older version"
-	if at := m.Units[page/m.UnitPages()].AtMS; at != 0 { // when the unit was lent for writing
+	if at := m.Units[unitOf(m, page)].AtMS; at != 0 { // when the unit was lent for writing
 		age = fmt.Sprintf("the version from %v ago", time.Duration(max(nowMS-at, 1000)/1000)*time.Second)
 	}
 	advice := fmt.Sprintf("the cluster has %s; run `map accept %s` to continue with that version", age, name)
@@ -269,6 +277,9 @@ func LostPageError(m *message.Mapping, name string, page int, nowMS int64) *mess
 	}
 
 	address := m.Address + message.Addr(page)*message.PageSize
+	if m.Sparse() {
+		address = message.SparseBase + message.Addr(page)*message.PageSize
+	}
 	absent := strings.Join(slices.Compact(nodes), " or ")
 	return message.Errorf(message.Lost,
 		"the page at %s of %s is lost: its latest contents may be on the host of node %s, which is down or unreachable; %s",

@@ -1,6 +1,10 @@
 package coherence
 
-import "dmalloc/message"
+import (
+	"iter"
+
+	"dmalloc/message"
+)
 
 // State is the state of a node's copy of a page.
 type State uint16
@@ -55,15 +59,38 @@ type report []byte
 // runSize is the size of one run of a report: 4 bytes for its end, and 8 for its entry.
 const runSize = 12
 
-// reportOf encodes a table.
-func reportOf(table []Entry) (r report) {
-	for i, e := range table {
-		if i+1 == len(table) || table[i+1] != e {
-			r = byteOrder.AppendUint32(r, uint32(i+1))
-			r = byteOrder.AppendUint64(r, uint64(e))
+// reportOf encodes a table, whose entries are 0 outside the given extents.
+func reportOf(table []Entry, extents iter.Seq2[int, int]) (r report) {
+	reported := 0
+	add := func(end int, e Entry) {
+		r = byteOrder.AppendUint32(r, uint32(end))
+		r = byteOrder.AppendUint64(r, uint64(e))
+		reported = end
+	}
+
+	for first, end := range extents {
+		if first > reported {
+			add(first, 0)
+		}
+		for i := first; i < end; i++ {
+			if i+1 == end || table[i+1] != table[i] {
+				add(i+1, table[i])
+			}
 		}
 	}
 	return r
+}
+
+// copies iterates over the ranges [first, end) of the pages of which a report has a valid copy or a spare.
+func (r report) copies(yield func(first, end int) bool) {
+	for first := 0; len(r) >= runSize; r = r[runSize:] {
+		end := int(byteOrder.Uint32(r))
+		e := Entry(byteOrder.Uint64(r[4:]))
+		if e.State() != Absent && !yield(first, end) {
+			return
+		}
+		first = end
+	}
 }
 
 // at returns the entry of a page. It consumes the report, so pages must be looked up in ascending order.

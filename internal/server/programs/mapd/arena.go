@@ -59,11 +59,12 @@ func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) erro
 }
 
 // newArena answers NewArena. It creates an arena (the part of a parallel program's heap that one company stores) and opens it
-// for the program. index selects the company. If protect is set, the program's Unix user becomes the arena's owner, which keeps
-// other users out.
-func (g *programConn) newArena(
-	ctx context.Context, h *client.Heap, index uint64, protect bool,
-) (a ctlsock.Message, err error) {
+// for the program. index selects the company. With the flag Protected, the program's Unix user becomes the arena's owner, which
+// keeps other users out. job becomes Mapping.Job.
+func (g *programConn) newArena(ctx context.Context, h *client.Heap, index, flags, job uint64) (a ctlsock.Message, err error) {
+	protect := flags&ctlsock.Protected != 0
+	sparse := flags&ctlsock.Sparse != 0
+
 	d, err := h.Directory(ctx)
 	if err == nil {
 		err = needsFiles(ctx, h, d)
@@ -76,9 +77,12 @@ func (g *programConn) newArena(
 	c := companies[index%uint64(len(companies))]
 	// Create the arena as an empty POSIX object that may grow to the company's capacity.
 	mode := uint32(0o600)
-	file := message.FileChange{Mode: &mode, Reserve: c.Capacity}
+	file := message.FileChange{Mode: &mode, Reserve: c.Capacity, Job: job}
 	if protect {
 		file.UID = &g.uid
+	}
+	if sparse {
+		file.Span = message.SparseSize
 	}
 
 	var x *message.Mapping
@@ -102,12 +106,18 @@ func (g *programConn) newArena(
 
 	// attach has filled in the first four results. Add the arena's maximum size, and the number of companies.
 	maxSize := min(c.Capacity, uint64(c.Limit-x.Address))
+	if sparse {
+		maxSize = file.Span
+	}
 	a.Args[4] = maxSize
 	a.Args[5] = uint64(len(companies))
-	// One byte of data tells the program that every node will protect the arena. Before CallerFormat, a leader may run an older
-	// version of dmalloc, which ignores the owner.
+	// The data says what the cluster supports. Before these formats, a leader may run an older version of dmalloc, which ignores
+	// the owner and the span.
 	if protect && d.Format() >= message.CallerFormat {
-		a.Data = []byte{1}
+		a.Data = append(a.Data, ctlsock.HasProtection)
+	}
+	if protect && d.Format() >= message.SparseFormat {
+		a.Data = append(a.Data, ctlsock.HasSparse)
 	}
 	return a, err
 }

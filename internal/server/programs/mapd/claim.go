@@ -4,6 +4,7 @@ package mapd
 
 import (
 	"cmp"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -241,7 +242,7 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 	if c.writes.IsTrigger(page) {
 		f.Write = true
 	}
-	if len(m.links) == 0 { // no other node uses the memory
+	if len(m.links) == 0 && !m.Sparse { // no other node uses the memory, and its pages come from the log
 		m.prefetchAround(page, f.Write)
 	}
 
@@ -356,20 +357,44 @@ func (m *memory) allowPrefetched(first int) {
 	}
 }
 
-// waited answers Waited. It divides the start of the memory into the given number of units of ctlsock.WaitUnit bytes, and
-// returns for each unit how many nanoseconds the program has spent in faults on it.
-func (r request) waited(units uint64) (a ctlsock.Message) {
-	a.Data = make([]byte, 8*min(units, message.WindowSize/ctlsock.WaitUnit))
+// waits returns how long the program has spent in faults on each unit of ctlsock.WaitUnit bytes.
+func (r request) waits() map[int]time.Duration {
+	sums := map[int]time.Duration{}
 	r.m.do(func() {
 		for _, c := range r.m.claims {
 			for unit, d := range c.waited {
-				if c.Pid == r.pid && unit < len(a.Data)/8 {
-					sum := a.Data[8*unit:]
-					order.PutUint64(sum, order.Uint64(sum)+uint64(d))
+				if c.Pid == r.pid {
+					sums[unit] += d
 				}
 			}
 		}
 	})
+	return sums
+}
+
+// waited answers Waited, for the given number of units at the start of the memory.
+func (r request) waited(units uint64) (a ctlsock.Message) {
+	a.Data = make([]byte, 8*min(units, message.WindowSize/ctlsock.WaitUnit))
+	for unit, d := range r.waits() {
+		if unit < len(a.Data)/8 {
+			order.PutUint64(a.Data[8*unit:], uint64(d))
+		}
+	}
+	return a
+}
+
+// waitedUnits answers WaitedUnits, with a list of the given length.
+func (r request) waitedUnits(length uint64) (a ctlsock.Message) {
+	const pairSize = 16
+	a.Data = make([]byte, pairSize*min(length, ctlsock.MaxData/pairSize))
+
+	waits := r.waits()
+	units := slices.Sorted(maps.Keys(waits))
+	for i, unit := range units[:min(len(units), len(a.Data)/pairSize)] {
+		order.PutUint64(a.Data[pairSize*i:], uint64(unit))
+		order.PutUint64(a.Data[pairSize*i+8:], uint64(waits[unit]))
+	}
+	a.Args[0] = uint64(len(units))
 	return a
 }
 

@@ -84,8 +84,8 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node)}
 		m.do(func() {
 			a.Args[0] = m.accepted
-			m.locked = true            // programs of this node keep locks in the memory
-			m.holder.KeepSpares = true // so that a lock in a lost page never forgets a live holder (COHERENCE9)
+			m.locked = true // programs of this node keep locks in the memory
+			m.holder.KeepSpares = m.keepsSpares()
 			if robust && !m.robust {
 				m.robust = true
 				m.broadcast(coherence.Message{Kind: coherence.Robust})

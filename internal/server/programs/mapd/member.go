@@ -121,7 +121,7 @@ func (m *memory) runMembership() {
 
 // due returns the next membership request for the company's leader.
 func (m *memory) due() *message.Message {
-	me := message.MapStep{Member: m.w.self, Scratch: true} // this version of mapd can serve scratch mappings
+	me := message.MapStep{Member: m.w.self, Scratch: true, Sparse: true} // this version of mapd can serve such mappings
 	switch {
 	case !m.joined:
 		m.leaving = false
@@ -230,6 +230,7 @@ func (m *memory) enter(v *message.Mapping) bool {
 	clear(m.lost)
 	if v.Home == m.w.self.Node {
 		m.home = coherence.NewHome(*v, oldHome, m, m) // m serves as both its Sender and its Log
+		m.home.SetQuota(m.quota)
 	}
 	m.resize(v)
 	m.holder.Enter(v)
@@ -277,6 +278,7 @@ func (m *memory) tick(late bool) time.Duration {
 
 	m.rejoinIfBroken()
 	m.leaveIfIdle()
+	m.chargeIfDue()
 	m.serve() // retries the waiters, some of which depend on the time
 	return cmp.Or(m.until, math.MaxInt64)
 }

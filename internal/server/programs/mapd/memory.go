@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -32,6 +33,7 @@ type memoryRecord struct {
 	Name    string
 	Exact   uint64 // the size that fstat reports
 	Slot    uint64 // 0 or 1: which of the supervisor's two entries for this memory holds the record (see resize)
+	Sparse  bool   // it is a sparse mapping, so Size and Exact are its span (sparse.go)
 }
 
 func (n memoryRecord) title() string { return cmp.Or(n.Name, n.Address.String()) }
@@ -50,9 +52,17 @@ func (n memoryRecord) has(page int) bool { return uint64(page)*pageSize < n.Size
 //	pageSize      the page table, with 8 bytes for each page
 //	sparesOffset  the spares, each at the offset of its page
 const (
-	maxPages     = message.WindowSize / pageSize
-	sparesOffset = pageSize + 8*maxPages
+	entrySize      = 8
+	sparesFileSize = pageSize + entrySize*message.SparseSize/pageSize + message.SparseSize
 )
+
+// sparesOffset returns where the spares begin. A memory becomes sparse before it has any.
+func (n memoryRecord) sparesOffset() int {
+	if n.Sparse {
+		return pageSize + entrySize*message.SparseSize/pageSize
+	}
+	return pageSize + entrySize*message.WindowSize/pageSize
+}
 
 // leaseState is the part of a memory's state that survives a crash of the worker, because it is stored in the spares file.
 type leaseState struct {
@@ -75,7 +85,7 @@ type memory struct {
 	memoryRecord
 	w      *worker
 	pages  memfile.File       // the file that programs map
-	spares memfile.File       // see sparesOffset
+	spares memfile.File       // see sparesFileSize
 	mapped []byte             // the start of spares, mapped into memory: the leaseState and the page table
 	ctx    context.Context    // canceled when the memory is closed
 	end    context.CancelFunc // cancels ctx
@@ -115,6 +125,8 @@ type memory struct {
 	scanner *claim    // the last claim for which pages were prefetched; they are mapped for it when they arrive
 	lostRun time.Time // when another node last took several pages at once; for a second after that, less is prefetched
 
+	charges // only for a sparse mapping
+
 	serial uint64 // the last ID that was given to a flush
 
 	// Synchronization between programs.
@@ -132,7 +144,7 @@ func createMemory(w *worker, record memoryRecord) (*memory, error) {
 	if err != nil {
 		return nil, err
 	}
-	spares, err := memfile.New("dmalloc-spares", sparesOffset+message.WindowSize)
+	spares, err := memfile.New("dmalloc-spares", sparesFileSize)
 	if err != nil {
 		pages.Close()
 		return nil, err
@@ -174,7 +186,7 @@ func newMemory(w *worker, record memoryRecord, pages, spares memfile.File) (m *m
 
 // mapTable maps the leaseState and a table of n pages, and starts a holder that continues from the table.
 func (m *memory) mapTable(n int) error {
-	mapped, err := unix.Mmap(int(m.spares), 0, pageSize+8*n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	mapped, err := unix.Mmap(int(m.spares), 0, pageSize+entrySize*n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
 		return err
 	}
@@ -186,9 +198,13 @@ func (m *memory) mapTable(n int) error {
 	m.leaseState = &memfile.As[leaseState](mapped)[0]
 	m.table = memfile.As[coherence.Entry](mapped[pageSize:])
 	m.holder = coherence.NewHolder(m.w.self.Node, m.table, m, m) // m serves as both its Memory and its Sender
-	m.holder.KeepSpares = m.locked                               // a memory with locks keeps its spares (COHERENCE9)
+	m.holder.KeepSpares = m.keepsSpares()
 	return nil
 }
+
+// keepsSpares reports whether the memory has locks that must survive a loss of pages (COHERENCE9). The job of a sparse mapping
+// does not survive one.
+func (m *memory) keepsSpares() bool { return m.locked && !m.Sparse }
 
 // do runs f under the lock, then handles the resulting local messages and sends the remote ones. It returns false without
 // running f if the memory is closed.
@@ -254,6 +270,7 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 	case x.Kind.ForHome():
 		if m.home != nil {
 			m.home.Handle(from, x)
+			m.chargeIfDue()
 		}
 	case x.Kind.Takes() && m.blockedByPin(x): // it would take away a pinned page, so it must wait until the pin ends
 		x.Data = nil // the buffer is only valid during this call
@@ -309,17 +326,29 @@ func (m *memory) scratch(n int) []byte {
 // Fill writes data to the pages.
 func (m *memory) Fill(first int, data []byte) { m.pages.Write(m.clip(data, first), first*pageSize) }
 
+// Extents finds the used parts of the table from the holes in its file.
+func (m *memory) Extents(first, end int) iter.Seq2[int, int] {
+	const table = pageSize // its offset in the file
+	return func(yield func(int, int) bool) {
+		for from, to := range m.spares.Data(table+first*entrySize, table+end*entrySize) {
+			if !yield((from-table)/entrySize, (to-table)/entrySize) {
+				return
+			}
+		}
+	}
+}
+
 // Punch discards pages.
 func (m *memory) Punch(first, n int) { m.pages.Punch(first*pageSize, n*pageSize) }
 
 // Unstow copies the spares back to their pages.
 func (m *memory) Unstow(first, n int) {
-	spare := m.spares.Read(m.scratch(n), sparesOffset+first*pageSize)
+	spare := m.spares.Read(m.scratch(n), m.sparesOffset()+first*pageSize)
 	m.Fill(first, spare)
 }
 
 // Forget discards the spares.
-func (m *memory) Forget(first, n int) { m.spares.Punch(sparesOffset+first*pageSize, n*pageSize) }
+func (m *memory) Forget(first, n int) { m.spares.Punch(m.sparesOffset()+first*pageSize, n*pageSize) }
 
 // Protect makes the pages read-only for all programs that have mapped them.
 func (m *memory) Protect(first, n int) {
@@ -341,7 +370,7 @@ func (m *memory) Read(first, n int) []byte {
 // Stow copies the pages to their spares, and returns their contents as Read does.
 func (m *memory) Stow(first, n int) []byte {
 	b := m.Read(first, n)
-	m.spares.Write(b, sparesOffset+first*pageSize)
+	m.spares.Write(b, m.sparesOffset()+first*pageSize)
 	return b
 }
 

@@ -199,8 +199,8 @@ func (w *worker) join(ctx context.Context, h *client.Heap, record memoryRecord) 
 	}
 
 	mapping := &message.Mapping{Address: record.Address, Token: record.Token}
-	// Scratch says that this version of mapd can serve scratch mappings.
-	x, err := h.MapStep(ctx, mapping, message.MapJoin, message.MapStep{Member: w.self, Scratch: true})
+	// This version of mapd can serve scratch mappings, including sparse ones.
+	x, err := h.MapStep(ctx, mapping, message.MapJoin, message.MapStep{Member: w.self, Scratch: true, Sparse: true})
 	if err != nil {
 		return nil, err
 	}

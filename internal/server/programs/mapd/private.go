@@ -117,6 +117,10 @@ func (w *worker) watchMemoryPressure() {
 
 // shed saves this node's shared pages to the log and drops them, at most once per idleTime. Programs refetch what they use.
 func (m *memory) shed() {
+	if m.Sparse {
+		m.relieveMachine()
+		return
+	}
 	if !m.flushing && time.Since(m.shedAt) >= idleTime {
 		m.flushing = true
 		m.flush(&flush{n: m.count(), drop: true, then: func(error) {

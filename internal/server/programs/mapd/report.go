@@ -20,9 +20,12 @@ const maxHotPages = 32
 func (m *memory) pageUse(page int) message.PageUse {
 	p := message.PageUse{
 		Node:    m.w.self.Node,
-		Address: m.Address + message.Addr(page)*pageSize,
+		Address: m.base() + message.Addr(page)*pageSize,
 		State:   "absent",
 		Version: m.table[page].Stamp(),
+	}
+	if m.Sparse {
+		p.Memory = m.Address
 	}
 	switch s := m.holder.State(page); {
 	case s == coherence.Exclusive:
@@ -76,19 +79,28 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 			}
 			r.Memories = append(r.Memories, x)
 
-			if uint64(page-m.Address) < m.Size { // the requested address is in this memory
-				r.Pages = append(r.Pages, m.pageUse(int((page-m.Address)/pageSize)))
+			pages := &r.Pages
+			if m.Sparse {
+				pages = &r.SparsePages
+			}
+			if uint64(page-m.base()) < m.Size { // the requested address is in this memory
+				*pages = append(*pages, m.pageUse(int((page-m.base())/pageSize)))
 			}
 
 			for i, u := range m.stats {
 				if page == 0 && u.Rate(time.Now()) > 2 { // a read followed by a write already counts as two arrivals
-					r.Pages = append(r.Pages, m.pageUse(i))
+					*pages = append(*pages, m.pageUse(i))
 				}
 			}
 		})
 	}
 
-	slices.SortFunc(r.Pages, func(a, b message.PageUse) int { return cmp.Compare(b.Rate, a.Rate) })
-	r.Pages = r.Pages[:min(len(r.Pages), maxHotPages)]
+	r.Pages = hottest(r.Pages)
+	r.SparsePages = hottest(r.SparsePages)
 	return r
+}
+
+func hottest(pages []message.PageUse) []message.PageUse {
+	slices.SortFunc(pages, func(a, b message.PageUse) int { return cmp.Compare(b.Rate, a.Rate) })
+	return pages[:min(len(pages), maxHotPages)]
 }

@@ -74,15 +74,17 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 	// Put is valid only while the connection has a pin, and the range operations only while it has none.
 	isFileOp := q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock
 	isFileNameOp := q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile
-	isRangeOp := q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put
+	isRangeOp := (q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put) || q.Op == ctlsock.Discard
 	hasPin := g.put != nil
 
 	switch {
 	case hasPin && q.Op == ctlsock.Put:
 		err = g.put(q.Data)
 		g.put = nil
-	case isFileOp, q.Op == ctlsock.Waited: // Waited also begins with the object's address and token
+	case isFileOp, q.Op == ctlsock.Waited, q.Op == ctlsock.WaitedUnits: // these also begin with the object's address and token
 		return g.file(q)
+	case q.Op == ctlsock.AwaitShortage:
+		a.Data, err = g.awaitShortage(message.Addr(q.Args[0]), q.Args[1])
 	case q.Op == ctlsock.Open, q.Op == ctlsock.Unlink, q.Op == ctlsock.NewArena, isFileNameOp:
 		return g.answerFromCluster(q)
 	case isRangeOp && !hasPin:
@@ -116,7 +118,7 @@ func (g *programConn) answerFromCluster(q *ctlsock.Message) (a ctlsock.Message, 
 	case ctlsock.Unlink:
 		return a, g.unlink(ctx, h, nameOf(*q))
 	case ctlsock.NewArena:
-		return g.newArena(ctx, h, q.Args[0], q.Args[1]&ctlsock.Protected != 0) // the index of a company, and flags
+		return g.newArena(ctx, h, q.Args[0], q.Args[1], q.Args[2])
 	case ctlsock.OpenFile:
 		return g.openFile(ctx, h, q)
 	case ctlsock.FindFile:
@@ -171,6 +173,8 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 		})
 	case ctlsock.Sync: // save them to the log
 		return nil, r.sync(flags)
+	case ctlsock.Discard:
+		return nil, r.discard()
 	case ctlsock.Fence: // wait until the node's lease is valid
 		return nil, r.until(usableLease, func() bool {
 			m.expire()

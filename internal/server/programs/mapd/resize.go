@@ -40,6 +40,11 @@ func (m *memory) resize(v *message.Mapping) {
 	if next.Exact == 0 { // an empty object still has an allocation, but programs must not access it
 		next.Size = 0
 	}
+	if v.Sparse() {
+		next.Sparse = true
+		next.Size = v.Span
+		next.Exact = v.Span
+	}
 	if next == m.memoryRecord {
 		return
 	}
@@ -47,7 +52,7 @@ func (m *memory) resize(v *message.Mapping) {
 	// Zero the rest of the page in which the shorter of the two sizes ends. Programs may have stored bytes there.
 	if end := int(min(m.Exact, next.Exact)); end%pageSize != 0 {
 		m.pages.Punch(end, pageSize-end%pageSize)
-		m.spares.Punch(sparesOffset+end, pageSize-end%pageSize)
+		m.spares.Punch(m.sparesOffset()+end, pageSize-end%pageSize)
 	}
 	if next.Size == m.Size { // only Exact changes, so the files stay as they are
 		m.saveRecord(next)
@@ -70,6 +75,7 @@ func (m *memory) resize(v *message.Mapping) {
 	m.Size = next.Size
 	m.Exact = next.Exact
 	m.Slot = next.Slot
+	m.Sparse = next.Sparse
 	must("resize a page table", m.mapTable(m.count()))
 }
 

@@ -16,11 +16,17 @@ import (
 type flush struct {
 	first, n int
 	drop     bool // also remove the pages from this node
+	discard  bool // do not save the pages, but make them blank (coherence.Discard)
 	then     func(error)
 }
 
 // flush registers f, and sends it now or when the next epoch begins.
 func (m *memory) flush(f *flush) {
+	if m.Sparse && !f.discard {
+		f.then(message.Errorf(message.Unsupported, "cannot save the memory at %s: the memory of --threads is never saved", m.Address))
+		return
+	}
+
 	m.serial++
 	m.flushes[m.serial] = f
 	if m.holder.Begun() { // otherwise begun sends it
@@ -30,8 +36,12 @@ func (m *memory) flush(f *flush) {
 
 func (m *memory) sendFlush(id uint64, f *flush) {
 	first := min(f.first, m.count()-1) // the memory may have shrunk
+	kind := coherence.Flush
+	if f.discard {
+		kind = coherence.Discard
+	}
 	m.holder.SendToHome(coherence.Message{
-		Kind:  coherence.Flush,
+		Kind:  kind,
 		First: first,
 		Pages: min(f.n, m.count()-first),
 		Write: f.drop, // in a Flush, this asks to invalidate the sender's copies

@@ -26,6 +26,9 @@ func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 		return a, gone(message.Addr(q.Args[0]))
 	}
 
+	if q.Op == ctlsock.WaitedUnits {
+		return r.waitedUnits(q.Args[2]), nil
+	}
 	if q.Op == ctlsock.Waited {
 		return r.waited(q.Args[2]), nil
 	}
