@@ -28,7 +28,7 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 		return c.changeFile(e, m, s)
 	}
 
-	if c.maps.Len() >= message.MaxMappings {
+	if c.maps.Len() >= e.Weight*message.MaxMappings {
 		return refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some",
 			c.cfg.ID, c.maps.Len())
 	}

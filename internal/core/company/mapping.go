@@ -224,7 +224,7 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 	case r.isHome:
 		return nil, wrong("the allocation at %s spans companies, so it cannot be mapped; use several smaller ones, or start the cluster with more --memory",
 			c.addr(r.at))
-	case c.maps.Len() >= message.MaxMappings:
+	case c.maps.Len() >= e.Weight*message.MaxMappings:
 		return fail(refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some",
 			c.cfg.ID, c.maps.Len()))
 	}
@@ -363,7 +363,7 @@ func (s *Snapshot) writeMaps(w *writer) {
 
 func (c *Company) loadMaps(r *reader) {
 	last := message.Addr(0)
-	for range r.num(message.MaxMappings, "number of mappings") {
+	for range r.num(message.MaxWeight*message.MaxMappings, "number of mappings") {
 		x := new(message.Mapping)
 		text := r.text(maxMapping, "mapping")
 		if r.err == nil {

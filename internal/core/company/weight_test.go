@@ -30,6 +30,26 @@ func TestWeightRaisesTheWorkBudget(t *testing.T) {
 	}
 }
 
+// A program can map the blocks that it has allocated, and those are packed.
+func TestWeightRaisesTheLimitOnMappings(t *testing.T) {
+	d := &driver{Company: New(Config{ID: 1, Capacity: 16 << 20})}
+	mapBlock := func(weight int) message.Code {
+		l := mappingTest{driver: d, at: d.do(malloc(message.PageSize)).Address}
+		return d.doWeighted(weight, l.step(message.MapJoin, borrower)).Code
+	}
+	for range message.MaxMappings {
+		mapBlock(1)
+	}
+
+	if code := mapBlock(1); code != message.OutOfMemory {
+		t.Errorf("one more mapping with weight 1: %s, want OutOfMemory", code)
+	}
+	if code := mapBlock(2); code != message.Done {
+		t.Errorf("one more mapping with weight 2: %s, want Done", code)
+	}
+	d.reload(t)
+}
+
 // A retry gets its reply after more requests than one company remembers, also from a replica that has loaded a snapshot.
 func TestWeightWidensTheDeduplicationWindow(t *testing.T) {
 	slow.Skip(t)
