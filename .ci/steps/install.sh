@@ -29,6 +29,7 @@ done <<-'END'
 	wrk wrk
 END
 [ -d /usr/include/boost/interprocess ] && command -v c++ >/dev/null || missing+=(g++ libboost-dev)
+dpkg -s libomp-dev >/dev/null 2>&1 || missing+=(libomp-dev)
 /usr/bin/python3 -c 'import numpy' 2>/dev/null || missing+=(python3-numpy)
 if ((${#missing[@]})) && can_install; then
 	apt-get update -q
