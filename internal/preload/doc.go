@@ -84,10 +84,11 @@
 //	procfs      the program's entries in /proc
 //	terminal    /dev/tty
 //	scratch     files in /dev/shm that are mapped with MAP_SHARED
-//	process     calls that work only with some arguments
 //	mappings    the table of the program's mappings
 //	mmap        mmap and related calls
 //	padding     pages of their own for some small blocks
+//	main_stack  the size of the main thread's stack
+//	process     calls that work only with some arguments
 //	allocation  malloc and its variants
 //	report      the line about time spent waiting for pages
 //	calls       the table of system calls

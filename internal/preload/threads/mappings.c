@@ -18,8 +18,7 @@ void refuse_allocation(size_t size, const char *what) {
 	refuse("it needs another %zu KiB for %s: %s", kib, what, last_error());
 }
 
-/* try_new_pages is like new_pages, but returns NULL if the heap has no space. */
-static char *try_new_pages(size_t size, const char *label) {
+char *try_new_pages(size_t size, const char *label) {
 	struct run header = {.units = units_for(size)};
 	snprintf((char *)header.states, sizeof header.states, "%s", label);
 

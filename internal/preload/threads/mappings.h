@@ -16,6 +16,9 @@ _Noreturn void refuse_allocation(size_t size, const char *what);
 /* new_pages allocates pages that are filled with zeros, or ends the program. The label says in messages what they are for. */
 char *new_pages(size_t size, const char *label);
 
+/* try_new_pages is like new_pages, but returns NULL if the heap has no space. */
+char *try_new_pages(size_t size, const char *label);
+
 /* spare_for returns the space to add when memory of a size must move in order to grow. It is proportional to the size, so that
  * growing in small steps copies only a linear number of bytes in total. */
 static inline size_t spare_for(size_t size) {
@@ -52,7 +55,8 @@ extern __attribute__((visibility("hidden"))) struct block_protection {
 	PAGED _Atomic bool used;
 } block_protection;
 
-/* note_mapping records a part of the memory that the program had at its start. The program must not be running yet. */
+/* note_mapping records a part of the memory that the program had at its start, or an extension of the main thread's stack. It
+ * needs the lock once the program runs. */
 void note_mapping(char *start, char *end, int prot, bool file);
 
 /* protects_blocks reports whether the program has ever called mprotect on memory from malloc. free asks this on every call. */

@@ -2,6 +2,7 @@
 #include "process.h"
 #include "buffers.h"
 #include "home.h"
+#include "main_stack.h"
 #include "procfs.h"
 #include "scratch.h"
 #include "terminal.h"
@@ -61,7 +62,12 @@ long on_limit(struct trap *t) {
 	if (finite && (resource == RLIMIT_CPU || resource == RLIMIT_AS)) {
 		refuse("it sets the resource limit %s", resource == RLIMIT_CPU ? "RLIMIT_CPU" : "RLIMIT_AS");
 	}
-	return on_home(t);
+
+	long result = on_home(t);
+	if (result == 0 && limit && resource == RLIMIT_STACK) {
+		main_stack_follow_limit();
+	}
+	return result;
 }
 
 long on_setitimer(struct trap *t) {

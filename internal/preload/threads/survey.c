@@ -1,56 +1,18 @@
-/* Reads /proc/self/maps, and decides how large the main thread's stack will be. */
+/* Reads /proc/self/maps. */
 #include "survey.h"
+#include "main_stack.h"
 #include "procfs.h"
-#include "signals.h"
 #include "sparse.h"
-
-#include <sys/resource.h>
 
 enum {
 	MAX_PARTS = 8192,
-	MAX_LINE = 512,                        /* the space for each line of /proc/self/maps, on average */
-	UNLIMITED_STACK = 64 << 20,            /* the size of the main thread's stack under `ulimit -s unlimited` */
-	OVERFLOW_REACH = 16 * UNLIMITED_STACK, /* a fault within this distance below that stack counts as its overflow */
+	MAX_LINE = 512, /* the space for each line of /proc/self/maps, on average */
 };
 
 /* The addresses from SPARSE_BASE up to here are dmalloc's: a sparse heap, the library, its private memory, and other heaps. */
 #define HEAP_END ((uintptr_t)0x540000000000)
 
 struct survey survey;
-
-/* on_overflow explains a crash that would not happen natively. After any other SIGSEGV, the default action ends the program,
- * because the handler has SA_RESETHAND. */
-static void on_overflow(int signal, siginfo_t *info, void *context) {
-	(void)signal;
-	(void)context;
-
-	uintptr_t below_stack = (uintptr_t)(survey.stack_limit - (char *)info->si_addr);
-	if (below_stack < OVERFLOW_REACH) {
-		refuse("its main thread needs more than %d MiB of stack, which cannot be unlimited; set ulimit -s to a size",
-		       UNLIMITED_STACK >> 20);
-	}
-
-	/* A fault repeats when the handler returns. A signal that was sent has to be sent again. */
-	bool was_sent = info->si_code <= 0;
-	if (was_sent) {
-		raise_here(SIGSEGV);
-	}
-}
-
-/* The stack cannot grow once it has moved, so it gets its full size now. */
-static void extend_stack(struct part *stack) {
-	struct rlimit limit;
-	getrlimit(RLIMIT_STACK, &limit);
-	bool unlimited = limit.rlim_cur == RLIM_INFINITY;
-
-	size_t size = unlimited ? UNLIMITED_STACK : ROUND(limit.rlim_cur, PAGE);
-	stack->start = stack->end - size;
-	survey.stack_limit = stack->start;
-
-	if (unlimited) {
-		catch_signal(SIGSEGV, on_overflow, SA_ONSTACK | SA_RESETHAND);
-	}
-}
 
 /* parse_rights converts a text such as "r-xp". */
 static int parse_rights(const char *rights) {
@@ -82,6 +44,7 @@ static bool continues_object(const struct part *part, const char *path) {
 
 /* A line has the fields START-END RIGHTS OFFSET DEVICE INODE PATH. The path may be empty, or a name such as [stack]. */
 static void survey_line(const char *line) {
+	static char *last_end;
 	struct part part = {0};
 	char rights[5] = "";
 	int path_offset = 0;
@@ -89,6 +52,9 @@ static void survey_line(const char *line) {
 	if (fields < 3 || survey.count == MAX_PARTS) {
 		refuse("it has more than %d mappings, or /proc/self/maps cannot be read", MAX_PARTS);
 	}
+
+	char *free_from = last_end;
+	last_end = part.end;
 
 	const char *path = line + path_offset;
 	const char *slash = strrchr(path, '/');
@@ -107,7 +73,8 @@ static void survey_line(const char *line) {
 	}
 
 	if (strcmp(path, "[stack]") == 0) {
-		extend_stack(&part);
+		part.start = main_stack_start(free_from, part.end, part.prot);
+		survey.stack_limit = part.start;
 	}
 	part.continues = continues_object(&part, path);
 	survey.parts[survey.count] = part;

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #define PAGE ((size_t)4096)
@@ -134,6 +135,53 @@ static void discarding(void) {
 	discard(map_pages(PAGE, MAP_SHARED)); /* shared pages keep their contents */
 }
 
+/* The main thread's stack. The program starts with a limit of 8 MiB. */
+
+static void *limit_stack(void *size) {
+	struct rlimit limit;
+	assert(getrlimit(RLIMIT_STACK, &limit) == 0);
+	limit.rlim_cur = (rlim_t)size;
+	assert(setrlimit(RLIMIT_STACK, &limit) == 0);
+	return NULL;
+}
+
+static void *increment(void *number) {
+	++*(size_t *)number;
+	return NULL;
+}
+
+/* descend uses so many MiB of stack, and lets other threads write to its deepest frame. */
+static size_t descend(size_t mib) {
+	volatile size_t frame[MIB / sizeof(size_t)];
+	frame[0] = 1;
+	if (mib > 1) {
+		return descend(mib - 1) + frame[0];
+	}
+	for (int i = 0; i < THREADS; i++) {
+		run_thread(increment, (void *)frame, NULL);
+	}
+	return frame[0];
+}
+
+static void raising(void) {
+	limit_stack((void *)(16 * MIB));
+	printf("%zu\n", descend(14));
+
+	run_thread(limit_stack, (void *)(24 * MIB), NULL);
+	printf("%zu\n", descend(22));
+
+	limit_stack((void *)RLIM_INFINITY);
+	printf("%zu\n", descend(48));
+
+	limit_stack((void *)(MIB * MIB)); /* this is more than any heap has */
+	printf("%zu\n", descend(72));
+}
+
+static void overflowing(void) {
+	limit_stack((void *)RLIM_INFINITY);
+	printf("%zu\n", descend(80));
+}
+
 int main(int argc, char **argv) {
 	static const struct {
 		const char *name;
@@ -142,6 +190,8 @@ int main(int argc, char **argv) {
 		{"growing", growing},
 		{"protection", protection},
 		{"discarding", discarding},
+		{"raising", raising},
+		{"overflowing", overflowing},
 	};
 
 	assert(argc > 1);
