@@ -102,10 +102,12 @@ static void begin(struct helper *helper, void (*function)(void)) {
 	sem_post(&helper->begin);
 }
 
+static atomic_bool in_slow_handler; /* more signals would keep the thread from making progress */
+
 /* finish waits for a helper. If signal is not 0, it keeps sending it to the helper. */
 static void finish(struct helper *helper, int signal) {
 	while (helper->busy) {
-		if (signal) {
+		if (signal && !in_slow_handler) {
 			pthread_kill(helper->thread, signal);
 		}
 		usleep(10 * 1000);
@@ -287,7 +289,11 @@ HANDLER(use_much_stack) {
 static __thread ucontext_t in_handler, elsewhere;
 
 HANDLER(switch_away) {
+	int error = errno;
+	in_slow_handler = true;
 	swapcontext(&in_handler, &elsewhere);
+	in_slow_handler = false;
+	errno = error;
 }
 
 static void call_and_switch_back(void) {
