@@ -82,7 +82,8 @@ type event struct {
 //  4. Once all have finished, the links are closed. Run returns when the remaining output has been written.
 //
 // Normally, the first rank that fails ends the job. But after the user has sent SIGINT or SIGTERM (stopping), the other ranks
-// may be saving their work. The job then waits for them (lingering), until they exit or the user repeats the signal.
+// may be saving their work. The job then waits for them (lingering), until they exit or the user repeats the signal. It waits
+// in the same way for a program that has outlived the script that started it.
 //
 // Only Run's goroutine uses the fields below events.
 type coordinator struct {
@@ -104,7 +105,7 @@ type coordinator struct {
 	interrupt   syscall.Signal   // the latest signal that asked the job to end
 	interrupted time.Time        // when that signal arrived
 	stopping    bool             // the user has sent SIGINT or SIGTERM; never set with threads
-	lingering   <-chan time.Time // not nil once a rank has failed while stopping; fires when it is time to tell the user of the wait
+	lingering   <-chan time.Time // not nil once the job waits for ranks while stopping; fires when it is time to tell the user
 }
 
 // Run runs a job on the process's standard streams and forwards the process's signals to it. It returns nil if all ranks succeed.
@@ -259,6 +260,8 @@ func (c *coordinator) handle(e event) {
 		c.handleReady(e)
 	case e.Kind == exited:
 		c.handleExit(r, syscall.WaitStatus(e.N))
+	case e.Kind == outlived && c.lingering == nil:
+		c.lingering = time.After(grace)
 	}
 }
 

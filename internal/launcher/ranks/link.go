@@ -55,6 +55,7 @@ const (
 	exited   // N is the rank's wait status
 	finished // no process is left, and all output has been sent; N is 1 if the rank itself needed SIGKILL
 	starved  // the job's heap has run out of memory: Text says how
+	outlived // the rank's own process has exited, but its process group is still handling the user's SIGTERM; exited follows
 )
 
 // frame is a message on a link.

@@ -74,7 +74,8 @@ type Resolver func(context.Context, Spec) (Program, *Failure)
 //	the deadline passes, if it comes to that    killed; those that are left get SIGKILL
 //	no process is left after the end            over; the frame finished is sent
 //
-// The rank may exit before or after the end. Its descendants may outlive it, and run until the end.
+// The rank may exit before or after the end. Its descendants may outlive it, and run until the end. After the user's SIGTERM, the
+// rank's exit is reported only when its process group is empty, because a script dies at once while its program saves its work.
 //
 // Only Supervise's goroutine reaps and signals processes, so it never signals a process ID that was reused.
 type supervisor struct {
@@ -94,6 +95,8 @@ type supervisor struct {
 	over        bool             // no process is left
 	interrupt   syscall.Signal   // the latest signal that asked the rank to end
 	interrupted time.Time        // when that signal arrived
+	terminated  bool             // the user's SIGTERM has gone to the rank's process group
+	outlived    bool             // that group has outlived the rank's own process, and the launcher has been told
 }
 
 // Supervise is the main function of a supervisor process. It returns when its link has failed and no descendant is left.
@@ -173,6 +176,7 @@ func (s *supervisor) obey(f frame, resolve Resolver) {
 			s.interrupt = sig
 			s.interrupted = time.Now()
 		}
+		s.terminated = s.terminated || sig == syscall.SIGTERM
 		s.signal(sig)
 	case f.Kind == suspend:
 		s.signal(syscall.SIGSTOP)
@@ -418,7 +422,15 @@ func (s *supervisor) reap() {
 	}
 
 	anyLeft := s.tree.Reap()
-	if status, ended := s.tree.Status(); ended && !s.reported {
+	status, ended := s.tree.Status()
+	switch {
+	case !ended || s.reported:
+	case anyLeft && s.groupHandlesSIGTERM():
+		if !s.outlived {
+			s.outlived = true
+			s.send(frame{Kind: outlived})
+		}
+	default:
 		s.reported = true
 		s.send(frame{Kind: exited, N: int(status)})
 		if s.deadline != nil { // the rank is being ended, so signal the descendants that were spared while it ran
@@ -429,6 +441,12 @@ func (s *supervisor) reap() {
 	if !anyLeft && s.deadline != nil {
 		s.finish()
 	}
+}
+
+// groupHandlesSIGTERM reports whether the rank's process group has had the user's SIGTERM, and still has a process. SIGINT needs no
+// such care: a shell waits for its program after SIGINT, and the jobs in its background ignore that signal, so they would never end.
+func (s *supervisor) groupHandlesSIGTERM() bool {
+	return s.terminated && syscall.Kill(-s.pid, 0) == nil
 }
 
 // finish reports to the launcher that no process is left. It sends the frame finished, after the rest of the rank's output.
