@@ -44,8 +44,8 @@
 //	shm_exec     keeping the option shm across exec
 //
 //	apart          parallel programs: separate addresses for each rank's private memory
+//	sparse         the used ranges of a sparse heap, and freeing its pages
 //	arenas         the heap that ranks share
-//	sparse         the parts of it that only a sparse heap needs
 //	shared_malloc  dm_malloc and its variants
 //
 //	api          the rest of the public API
