@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -279,10 +280,16 @@ func (p *process) finishes() {
 	}
 }
 
+// waitAdvice is printed at the end of any program under --threads if the machine is slow enough.
+var waitAdvice = regexp.MustCompile(`(?m)^dmalloc: the threads spent \d+% of their working time waiting for pages, .*\n`)
+
+// complaints returns standard error, without the line that depends on real time.
+func (p *process) complaints() string { return waitAdvice.ReplaceAllString(p.said(), "") }
+
 // complains expects one line on standard error, with these parts.
 func (p *process) complains(parts ...string) {
 	p.h.t.Helper()
-	said := p.said()
+	said := p.complaints()
 	if strings.Count(said, "\n") != 1 || slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(said, part) }) {
 		p.h.t.Fatalf("standard error has %q, want one line with %q", said, parts)
 	}

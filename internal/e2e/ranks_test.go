@@ -69,7 +69,7 @@ func (j rankJob) expect(lines ...string) {
 func (j rankJob) exits(status int, parts ...string) {
 	j.h.t.Helper()
 	defer time.AfterFunc(time.Minute, func() { _ = j.cmd.Process.Kill() }).Stop()
-	if _ = j.cmd.Wait(); j.cmd.ProcessState.ExitCode() != status || len(parts) == 0 && j.said() != "" {
+	if _ = j.cmd.Wait(); j.cmd.ProcessState.ExitCode() != status || len(parts) == 0 && j.complaints() != "" {
 		j.h.t.Fatalf("%v, want status %d: %s", j.cmd.ProcessState, status, j.said())
 	}
 	if len(parts) > 0 {
