@@ -109,7 +109,7 @@
 //	PRELOAD4  A module uses only those listed before it; a test reads the list. Calls to libc do not count, although the
 //	          dynamic linker may bind them to the library's replacements, such as fcntl and madvise.
 //	PRELOAD5  With --threads, every system call is in the table of calls.c, or ends the program with a message. The exception is
-//	          calls that older kernels lack, which fail as they would there.
+//	          calls that older kernels lack. Of those, close_range works, and the others fail as they would there.
 //	PRELOAD6  Once the program's memory has moved, the second library leaves the C library's state alone, which is then shared. A
 //	          test lists the functions that it imports for its start.
 package preload
