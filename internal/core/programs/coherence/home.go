@@ -200,7 +200,7 @@ func (h *Home) Handle(node message.NodeID, m Message) {
 	case m.Kind == Flush && m.Pages > 0 && !h.m.Sparse(): // a member asks to save pages in the log
 		h.flush(from, m)
 	case m.Kind == Discard && m.Pages > 0 && h.m.Sparse():
-		h.discards = append(h.discards, &discard{pageRun: pageRun{m.First, m.Pages}, from: from, id: m.Stamp})
+		h.queueDiscard(from, m)
 	}
 	h.advance()
 }

@@ -16,7 +16,7 @@ const (
 	Want                    // requests the pages, or a prefix of them; the reply is Bytes, Zeros, Upgrade, AlreadyHeld or Lost
 	Done                    // acknowledges the command for the pages at First; after Downgrade, Data has their contents
 	Flush                   // save the pages in the log; with Write, also invalidate the sender's copies. Stamp is the request ID
-	Discard                 // make the pages of a sparse mapping blank again; the reply is Flushed. Stamp is the request ID
+	Discard                 // make the pages of a sparse mapping, or a prefix of them, blank again. Stamp is the request ID
 )
 
 // Messages to holders.
@@ -33,7 +33,7 @@ const (
 	Revive                       // turn the spares into shared copies
 	Forget                       // discard the spares
 	Settled                      // all pages that were sent before Stamp have arrived
-	Flushed                      // Flush or Discard is complete; Write is set if it skipped lost pages
+	Flushed                      // Flush is complete, and Write is set if it skipped lost pages; or Discard is complete before the page First
 	Wake                         // wake up to Pages programs that wait at offset Stamp; handled by the caller, in any epoch
 	Ask                          // the caller's question about locks; Stamp is the request ID
 	Answer                       // the answer to Ask, in Write

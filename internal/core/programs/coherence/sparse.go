@@ -84,6 +84,23 @@ type discard struct {
 	erased  bool   // all of them have acknowledged it
 }
 
+// maxDiscardChunks limits the touched pages of one discard. Freeing gigabytes at once could make a member miss its lease.
+const maxDiscardChunks = 32
+
+// queueDiscard accepts a Discard message, for as many of its pages as one discard may have.
+func (h *Home) queueDiscard(from int, m Message) {
+	d := &discard{pageRun: pageRun{m.First, m.Pages}, from: from, id: m.Stamp}
+	chunks := 0
+	for first := range h.pages.extents(m.First, m.First+m.Pages) {
+		if chunks == maxDiscardChunks {
+			d.n = first - d.first
+			break
+		}
+		chunks++
+	}
+	h.discards = append(h.discards, d)
+}
+
 // pagesBeforeDiscards returns how many pages, from first on, are outside the pending discards. Only those may be granted.
 func (h *Home) pagesBeforeDiscards(first int) int {
 	n := h.pages.count - first
@@ -100,7 +117,7 @@ func (h *Home) advanceDiscards() {
 	h.discards = slices.DeleteFunc(h.discards, func(d *discard) bool {
 		complete := h.runDiscard(d)
 		if complete {
-			h.send(1<<d.from, Message{Kind: Flushed, Stamp: d.id})
+			h.send(1<<d.from, Message{Kind: Flushed, Stamp: d.id, First: d.first + d.n})
 		}
 		return complete
 	})

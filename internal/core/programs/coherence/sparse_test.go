@@ -104,4 +104,12 @@ func TestSparseHomeKnowsOnlyTouchedPages(t *testing.T) {
 	if len(h.pages.chunks) != 2 {
 		t.Errorf("the home has %d chunks of records, want 2", len(h.pages.chunks))
 	}
+
+	// A discard stops after a limited number of chunks.
+	const limit = maxDiscardChunks * chunkPages
+	h.pages.create(limit, 3*limit)
+	exchange(Message{Kind: Discard, First: chunkPages, Pages: last - chunkPages}, Flushed, 4)
+	if end := out[len(out)-1].First; end != 2*limit {
+		t.Errorf("the discard ends at page %d, want %d", end, 2*limit)
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
 )
@@ -306,8 +307,7 @@ func (m *memory) handled(x coherence.Message) {
 	case coherence.Lost:
 		m.lost[x.First] = true
 	case coherence.Flushed:
-		id, skippedLostPages := x.Stamp, x.Write
-		m.flushed(id, skippedLostPages)
+		m.flushed(x)
 	}
 	m.serve() // retries the waiters
 }
@@ -376,8 +376,11 @@ func (m *memory) Stow(first, n int) []byte {
 
 // close releases the memory on this node, and tells its programs why (MAPD4).
 func (m *memory) close(why string) {
-	m.fence(why)                                            // kills the programs that hold its locks
-	abandon(m.pages, m.memoryRecord, m.claimRecords(), why) // warns the others, and truncates the file
+	m.fence(why) // kills the programs that hold its locks
+	inUse := slices.ContainsFunc(m.claimRecords(), func(c claimRecord) bool { return ctlsock.Locked(int(m.pages), c.ID) })
+	if inUse {
+		abandon(m.pages, m.memoryRecord, m.claimRecords(), why) // warns the others, and truncates the file
+	}
 	for _, c := range m.claims {
 		c.wake() // its blocked threads now get SIGBUS
 		m.dropClaim(c)
@@ -388,11 +391,19 @@ func (m *memory) close(why string) {
 	m.w.links.give(m.links)
 	m.end()
 	_ = unix.Munmap(m.mapped)
-	m.holder = nil // marks the memory as closed
-	m.pages.Close()
-	m.spares.Close()
+	m.holder = nil             // marks the memory as closed
+	go free(m.pages, m.spares) // it ends by itself
 
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	delete(m.w.memories, m.Address)
+}
+
+// free empties and closes the files of a closed memory. For gigabytes, that takes so long that the worker would miss its heartbeat
+// if it waited. Merely closing them could leave the work to the supervisor, which may have the last descriptors.
+func free(files ...memfile.File) {
+	for _, f := range files {
+		_ = unix.Ftruncate(int(f), 0) // fails only if a program has sealed the file
+		f.Close()
+	}
 }

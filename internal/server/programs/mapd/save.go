@@ -18,6 +18,7 @@ type flush struct {
 	drop     bool // also remove the pages from this node
 	discard  bool // do not save the pages, but make them blank (coherence.Discard)
 	then     func(error)
+	reached  int // the result of a discard: it is complete before this page
 }
 
 // flush registers f, and sends it now or when the next epoch begins.
@@ -49,8 +50,10 @@ func (m *memory) sendFlush(id uint64, f *flush) {
 	})
 }
 
-// flushed completes a flush that the home has answered. lost means that it had to skip lost pages.
-func (m *memory) flushed(id uint64, lost bool) {
+// flushed completes a flush that the home has answered.
+func (m *memory) flushed(reply coherence.Message) {
+	id := reply.Stamp
+	lost := reply.Write // the home had to skip lost pages
 	f := m.flushes[id]
 	delete(m.flushes, id)
 	switch {
@@ -58,6 +61,7 @@ func (m *memory) flushed(id uint64, lost bool) {
 	case lost:
 		f.then(message.Errorf(message.Lost, "the memory at %s has lost pages, so it was only partly saved; run `map accept %[1]s` to continue with their older contents", m.Address))
 	default:
+		f.reached = reply.First
 		f.then(nil)
 	}
 }

@@ -211,14 +211,25 @@ func (g *programConn) awaitShortage(address message.Addr, token uint64) ([]byte,
 	return nil, context.Canceled
 }
 
-// discard answers Discard.
+// discard answers Discard. The home takes a large range in several steps, between which the memory's lock is free.
 func (r request) discard() error {
-	return r.await(nil, func(done func(error)) {
-		if !r.m.Sparse || r.offset%pageSize != 0 || r.size%pageSize != 0 {
-			done(message.Errorf(message.InvalidArgument, "cannot discard %d bytes at offset %d of the memory at %s: "+
-				"only whole pages of a sparse heap can be discarded", r.size, r.offset, r.m.Address))
-			return
+	sparse := false
+	r.m.do(func() { sparse = r.m.Sparse })
+	if !sparse || r.offset%pageSize != 0 || r.size%pageSize != 0 {
+		return message.Errorf(message.InvalidArgument, "cannot discard %d bytes at offset %d of the memory at %s: "+
+			"only whole pages of a sparse heap can be discarded", r.size, r.offset, r.m.Address)
+	}
+
+	for first, end := r.first, r.first+r.n; first < end; {
+		step := &flush{first: first, n: end - first, discard: true}
+		err := r.await(nil, func(done func(error)) {
+			step.then = done
+			r.m.flush(step)
+		})
+		if err != nil {
+			return err
 		}
-		r.m.flush(&flush{first: r.first, n: r.n, discard: true, then: done})
-	})
+		first = step.reached
+	}
+	return nil
 }
