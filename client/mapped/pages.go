@@ -126,7 +126,8 @@ func (mc MapClient) Page(ctx context.Context, a message.Addr) (SharedPage, error
 	page := a &^ (message.PageSize - 1)
 	uses := mc.pageUses(ctx, page)
 	maps.DeleteFunc(uses, func(id pageID, _ []message.PageUse) bool { return id.address != page }) // page 0 gets the busiest
-	if len(uses) == 0 {                                                                            // no node has a report, but the page may be in the log
+
+	if len(uses) == 0 { // no node has a report, but the page may be in the log
 		uses[pageID{address: page}] = nil
 	}
 	all, err := mc.describePages(ctx, uses)

@@ -129,7 +129,8 @@ func TestThreadsRunWithFewAddresses(t *testing.T) {
 func TestThreadsKeepSparseHeapOutOfCompanies(t *testing.T) {
 	data := t.TempDir()
 	h := host(t, "-n", "2", "--data", data)
-	j := rankJob{process: h.begin(0, "env", "SECRET="+environmentSecret, binary, "run", "-n", "2", "--threads", threadsProgram(t), "echo")}
+	p := h.begin(0, "env", "SECRET="+environmentSecret, binary, "run", "-n", "2", "--threads", threadsProgram(t), "echo")
+	j := rankJob{process: p}
 	j.want("hello", "hello")
 
 	all, err := h.heap.Maps(t.Context())

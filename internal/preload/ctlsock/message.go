@@ -54,21 +54,22 @@ const (
 // Requests for POSIX shared memory and locks use the numbers 17 to 31. Those from ChangeFile to ProbeFlock start with the
 // object's address and token. A request ID is a random number that stays the same when the request is resent.
 const (
-	OpenFile      = iota + 17 // mode, uid, gid, flags, request ID; data: the name. Returns 1 if it created the object, then mode, uid, gid, and a handle
-	FindFile                  // data: the name. Returns address, token, the worker's pid, and the owner's uid or -1
-	UnlinkFile                // the first three results of FindFile; data: the name
-	ChangeFile                // …, one of the Set constants, its value, request ID
-	ReadFile                  // …, offset, size. Returns how many bytes exist, and size bytes of data
-	WriteFile                 // …, offset, request ID; data: the bytes
-	UseLocks                  // …, 1 for a robust mutex. Returns Mapping.Accepted, the board's Changes, mapd's session, the node, and the board
-	ProbeOwner                // …, 1 for a robust mutex, an owner ID. Returns 1 if that thread may be alive
-	ProbeFlock                // …, 1 for an exclusive lock. Returns 1 if another node may have a conflicting flock
-	NewArena                  // the index of a company, flags, Mapping.Job. Creates an unlinked object in it. Returns four results as Open does, its maximum size, and the number of companies
-	Waited                    // address, token, a count. Returns the nanoseconds that the caller has waited for each of that many WaitUnits, as u64; for older libraries
-	Mailbox                   // address, token. Returns the ID of a new mailbox, and its socket, for datagrams between ranks (see package mapd)
-	WaitedUnits               // address, token, a count. Like Waited, but returns that many pairs of a unit and its time, in ascending order and padded with zeros. Also returns the number of units that have a time
-	Discard                   // the four arguments of Watch: make whole pages of a sparse arena read as zeros, and free them on all nodes
-	AwaitShortage             // address, token. Waits until a sparse arena has run out of memory. Returns the reason as data
+	OpenFile   = iota + 17 // mode, uid, gid, flags, request ID; data: the name. Returns 1 if it created the object, then mode, uid, gid, and a handle
+	FindFile               // data: the name. Returns address, token, the worker's pid, and the owner's uid or -1
+	UnlinkFile             // the first three results of FindFile; data: the name
+	ChangeFile             // …, one of the Set constants, its value, request ID
+	ReadFile               // …, offset, size. Returns how many bytes exist, and size bytes of data
+	WriteFile              // …, offset, request ID; data: the bytes
+	UseLocks               // …, 1 for a robust mutex. Returns Mapping.Accepted, the board's Changes, mapd's session, the node, and the board
+	ProbeOwner             // …, 1 for a robust mutex, an owner ID. Returns 1 if that thread may be alive
+	ProbeFlock             // …, 1 for an exclusive lock. Returns 1 if another node may have a conflicting flock
+	NewArena               // the index of a company, flags, Mapping.Job. Creates an unlinked object in it. Returns four results as Open does, its maximum size, and the number of companies
+	Waited                 // address, token, a count. Returns the nanoseconds that the caller has waited for each of that many WaitUnits, as u64; for older libraries
+	Mailbox                // address, token. Returns the ID of a new mailbox, and its socket, for datagrams between ranks (see package mapd)
+	// WaitedUnits is like Waited, but returns pairs of a unit and its time, in ascending order. Zeros pad the list to the count.
+	WaitedUnits   // address, token, a count. Also returns the number of units that have a time
+	Discard       // the first four arguments of Watch: clear whole pages of a sparse arena, and free them on all nodes
+	AwaitShortage // address, token. Waits until a sparse arena has run out of memory. Returns the reason as data
 )
 
 // The attributes that ChangeFile can set.

@@ -33,7 +33,7 @@ const (
 	Revive                       // turn the spares into shared copies
 	Forget                       // discard the spares
 	Settled                      // all pages that were sent before Stamp have arrived
-	Flushed                      // Flush is complete, and Write is set if it skipped lost pages; or Discard is complete before the page First
+	Flushed                      // Flush is complete (Write: it skipped lost pages), or Discard is, up to the page First
 	Wake                         // wake up to Pages programs that wait at offset Stamp; handled by the caller, in any epoch
 	Ask                          // the caller's question about locks; Stamp is the request ID
 	Answer                       // the answer to Ask, in Write

@@ -470,8 +470,8 @@ func runHistory(seed uint64, bug string, kind mappingKind) (w *world, found viol
 	return w, ""
 }
 
-// TestHistories checks COHERENCE1 to COHERENCE7, COHERENCE9 and COHERENCE10: no read returns a stale value unless a user has accepted it, and every page becomes
-// usable again after the faults.
+// TestHistories checks COHERENCE1 to COHERENCE7, COHERENCE9 and COHERENCE10: no read returns a stale value unless a user has
+// accepted it, and every page becomes usable again after the faults.
 func TestHistories(t *testing.T) {
 	slow.Skip(t)
 	runHistories(t, *seeds, ordinaryMapping)

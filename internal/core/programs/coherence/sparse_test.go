@@ -81,7 +81,8 @@ func TestSparseHomeKnowsOnlyTouchedPages(t *testing.T) {
 		q.Epoch = m.Epoch
 		h.Handle(0, q)
 		if touched, _ := h.Touched(); out[len(out)-1].Kind != want || touched != wantTouched {
-			t.Fatalf("after %+v, the home has sent %+v and counts %d pages; want kind %d and %d pages", q, out, touched, want, wantTouched)
+			t.Fatalf("after %+v, the home has sent %+v and counts %d pages; want kind %d and %d pages",
+				q, out, touched, want, wantTouched)
 		}
 	}
 

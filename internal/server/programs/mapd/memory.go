@@ -377,8 +377,8 @@ func (m *memory) Stow(first, n int) []byte {
 // close releases the memory on this node, and tells its programs why (MAPD4).
 func (m *memory) close(why string) {
 	m.fence(why) // kills the programs that hold its locks
-	inUse := slices.ContainsFunc(m.claimRecords(), func(c claimRecord) bool { return ctlsock.Locked(int(m.pages), c.ID) })
-	if inUse {
+	inUse := func(c claimRecord) bool { return ctlsock.Locked(int(m.pages), c.ID) }
+	if slices.ContainsFunc(m.claimRecords(), inUse) {
 		abandon(m.pages, m.memoryRecord, m.claimRecords(), why) // warns the others, and truncates the file
 	}
 	for _, c := range m.claims {
