@@ -33,6 +33,9 @@ const (
 	openViewsBackoff = 100 * time.Millisecond
 	// parallelReads is the number of pages that are requested at once.
 	parallelReads = 2
+	// If a page of the usual size takes slowPage, larger ones are not requested. They would hold up the client's other requests
+	// for seconds.
+	slowPage = 500 * time.Millisecond
 	// maxRestarts is how often a read begins again because a node lost its view.
 	maxRestarts = 3
 )
@@ -252,10 +255,17 @@ func (v *tableViews) read(ctx context.Context, patience time.Duration, sink RowS
 	var firstErr error                          // guarded by v.mu
 	// Read each company in a goroutine. After the first error, the canceled context makes page fail, which ends the other loops.
 	_ = wait.Each(v.schema.CompanyIDs(), func(c message.CompanyID) error {
+		var size uint64                      // of a page; 0 selects the usual one
 		for from := []byte{}; from != nil; { // empty is the start of the view, and nil its end
 			turns <- struct{}{}
-			rows, next, err := v.page(ctx, c, from, patience)
+			begin := time.Now()
+			rows, next, err := v.page(ctx, c, from, size, patience)
 			from = next
+
+			// The link is idle for a round trip after each page. If that is a large part of the time, ask for larger pages.
+			if time.Since(begin) < min(2*rpc.Slack(v.st), slowPage) { // the slack is about six round trips
+				size = message.MaxData
+			}
 
 			v.mu.Lock()
 			if err == nil && firstErr == nil {
@@ -273,20 +283,26 @@ func (v *tableViews) read(ctx context.Context, patience time.Duration, sink RowS
 	return firstErr
 }
 
-// page returns the rows that begin at from. next is nil at the end, and with an error.
+// page returns the rows that begin at from, up to about size bytes. next is nil at the end, and with an error.
 func (v *tableViews) page(
 	caller context.Context,
 	c message.CompanyID,
 	from []byte,
+	size uint64,
 	patience time.Duration,
 ) (rows []message.Row, next []byte, err error) {
 	ctx, cancel := wait.WithIdleTimeout(caller, patience)
 	defer cancel()
 
 	// The view exists only on the node that opened it, so ask that node, even if it no longer leads the company.
-	a, err := rpc.AskNode(ctx, v.st, v.nodes[c], v.request(c, message.PinRead, from))
+	ask := func() (*message.Message, error) {
+		m := v.request(c, message.PinRead, from)
+		m.Size = size
+		return rpc.AskNode(ctx, v.st, v.nodes[c], m)
+	}
+	a, err := ask()
 	for message.CodeOf(err) == message.Busy && wait.Sleep(ctx, rand.N(conflictBackoff)) {
-		a, err = rpc.AskNode(ctx, v.st, v.nodes[c], v.request(c, message.PinRead, from))
+		a, err = ask()
 	}
 
 	switch {

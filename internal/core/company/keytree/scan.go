@@ -14,8 +14,10 @@ const (
 	// scanBytes is the size after which a reply to a SCAN ends. The rest of a message is for the list of in-doubt transactions that
 	// may follow the rows.
 	scanBytes = message.MaxData / 2
-	// viewBytes is the size of a reply from a View, unless its first row is larger.
-	viewBytes = message.MaxData / 4
+	// viewBytes is the usual size of a reply from a View, unless its first row is larger. A reader may ask for up to
+	// maxViewBytes, which leaves space for the key and the header of the last row.
+	viewBytes    = message.MaxData / 4
+	maxViewBytes = message.MaxData - 64<<10
 )
 
 // Source gives access to keys and their values.
@@ -151,8 +153,10 @@ func NewView(keys *Tree, from, before []byte, pages *pagestore.Snapshot, base me
 	}
 }
 
-// Rows encodes the next rows, starting at a key, as for message.ScanValues. more reports that others follow.
-func (v *View) Rows(from []byte) (rows []byte, more bool) {
+// Rows encodes the next rows, starting at a key, as for message.ScanValues. more reports that others follow. size is how many bytes
+// the reader would like, or 0.
+func (v *View) Rows(from []byte, size uint64) (rows []byte, more bool) {
+	size = min(max(size, viewBytes), maxViewBytes)
 	if bytes.Compare(from, v.from) < 0 {
 		from = v.from
 	}
@@ -160,7 +164,7 @@ func (v *View) Rows(from []byte) (rows []byte, more bool) {
 	var value []byte
 	var count uint64
 	v.source.Range(from, v.before, func(key []byte, e Entry) bool {
-		full := uint64(len(rows))+e.Size() > viewBytes || count == v.source.MaxRows
+		full := uint64(len(rows))+e.Size() > size || count == v.source.MaxRows
 		more = count > 0 && full // the first row is always returned, so a MaxRows of 0 never ends the reply
 		if more {
 			return false

@@ -204,7 +204,7 @@ func (s *server) read(m *message.Message) (*message.Message, error) {
 	}
 	v.used = time.Now()
 	a := m.Answer(message.Done, "")
-	rows, more := v.Rows(m.Data) // Data says where to continue
+	rows, more := v.Rows(m.Data, m.Size) // Data says where to continue
 	a.Data = rows
 	message.Set(a, message.PinReadReply{RowBytes: uint64(len(rows)), More: more})
 	return a, nil
