@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"dmalloc/client/registers"
 	"dmalloc/message"
@@ -30,6 +31,12 @@ func (c caller) Background(f func(context.Context)) { c.h.background.run(f) }
 
 func (c caller) Start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
 	return c.h.start(to, m, done)
+}
+
+// TrackQueue implements an optional method of the backend, which registers.queueTracker documents.
+func (c caller) TrackQueue(to message.NodeID, id uint64, sentAt time.Time) (mayBeQueued func() bool) {
+	t := c.h.beginTransit(to, id, sentAt)
+	return func() bool { return c.Moving(to) && t.mayBeQueued(func() {}) }
 }
 
 func (c caller) Remedy(ctx context.Context, nodes []message.NodeID, fallback string) string {

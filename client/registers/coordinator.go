@@ -30,7 +30,7 @@ import (
 //	a replica replies Busy      its request is repeated after a backoff (backOff)
 //	a replica replies Stale     the side with the older configuration gets the newer one (handleStale)
 //	hedgeAt passes              the deferred queries are sent (run)
-//	resendAt passes             all unanswered requests are repeated (run)
+//	resendAt passes             the unanswered requests are repeated, unless a slow link still has them (run)
 //
 // The caller's goroutine owns the coordinator and is woken once per round: replies wait in the mailbox until there are enough to
 // finish the round. When a single request is to be repeated, errRetry arrives through the mailbox in place of a reply.
@@ -367,7 +367,8 @@ func (r *coordinator) sendDeferred(now time.Time) {
 func (r *coordinator) resend(now time.Time) {
 	r.deferred = nil
 	for _, q := range r.op.Resend() {
-		if r.busy[q.To] <= 0 { // otherwise its backoff timer resends it
+		backingOff := r.busy[q.To] > 0 // its timer resends it
+		if !backingOff && !r.isQueued(q) {
 			r.sendRequest(q, now)
 		}
 	}

@@ -1,6 +1,7 @@
 package registers
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -30,6 +31,7 @@ type request struct {
 	abandoned   bool              // its reply is no longer awaited
 	id          uint64            // for Transport.Forget
 	backoff     *time.Timer       // the timer after which q is sent again; nil if there is none
+	mayBeQueued func() bool       // from queueTracker; nil until a copy is due
 }
 
 // reply is the outcome of one request, as nextReply returns it. Unlike a delivery, it does not refer to the reusable request.
@@ -150,7 +152,34 @@ func (r *coordinator) allocRequest(q registers.Request) *request {
 	free.inUse = true
 	free.abandoned = false
 	free.backoff = nil
+	free.mayBeQueued = nil
 	return free
+}
+
+// queueTracker is implemented by a Backend that knows about slow links.
+type queueTracker interface {
+	// TrackQueue takes a request for which Transport.Ask has returned id. The result reports whether the request or its reply may
+	// still be waiting for a slow link. It is always false on a fast one.
+	TrackQueue(to message.NodeID, id uint64, sentAt time.Time) (mayBeQueued func() bool)
+}
+
+// isQueued reports whether a copy of q would only lengthen the queue of a slow link.
+func (r *coordinator) isQueued(q registers.Request) bool {
+	tracker, ok := r.rc.backend.(queueTracker)
+	if !ok {
+		return false
+	}
+
+	return slices.ContainsFunc(r.requests, func(req *request) bool {
+		inFlight := req.inUse && !req.abandoned && req.backoff == nil
+		if !inFlight || req.q.To != q.To || req.q.ID != q.ID {
+			return false
+		}
+		if req.mayBeQueued == nil {
+			req.mayBeQueued = tracker.TrackQueue(q.To.Node, req.id, req.begin)
+		}
+		return req.mayBeQueued()
+	})
 }
 
 // sendRequest sends one request of the operation.
