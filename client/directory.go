@@ -37,39 +37,6 @@ func (f ForNodes) Decided(ctx context.Context) (*message.Directory, error) {
 	return f.h.readDirectory(ctx)
 }
 
-// refresh fetches the directory from the first node that responds. If none does, it starts a search for the cluster.
-func (h *Heap) refresh(ctx context.Context) {
-	known := h.directory()
-	for _, n := range h.refreshOrder(known) {
-		m := message.New(message.DIRECTORY)
-		m.Epoch = known.Epoch              // the reply is empty if the node has this version
-		reply, err := h.call(ctx, n, m, 0) // wait only for the node's usual timeout
-		if err != nil || reply.Status != message.Done {
-			continue
-		}
-		if len(reply.Data) == 0 {
-			return // it has not changed
-		}
-		got, err := rpc.DecodeDirectory(reply.Data)
-		if err != nil {
-			continue
-		}
-
-		h.setDirectory(got)
-		if got.Epoch < known.Epoch && h.confirming.CompareAndSwap(false, true) {
-			// Either that node is behind, or the cluster has been rolled back. CurrentDirectory makes a linearizable read, which
-			// shows which, and updates the cache. It may call refresh again, so h.confirming prevents a recursion.
-			defer h.confirming.Store(false)
-			rpc.CurrentDirectory(ctx, caller{h})
-		}
-		return
-	}
-
-	if w, ok := h.cfg.Carrier.(*connCarrier); ok {
-		w.seeker.start() // dials the addresses that were given to Dial, in the background
-	}
-}
-
 // largeClusterNodes is the cluster size from which nodes spread their directory requests over the directory's owners.
 const largeClusterNodes = 32
 

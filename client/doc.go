@@ -254,6 +254,7 @@
 //
 //	heap.go, dial.go             Heap and its Config; Conn and its connections
 //	directory.go, latency.go     the cached directory; the estimates from which timeouts are derived
+//	refresh.go                   fetches of a node's copy of the directory, which concurrent requests share
 //	detour.go                    further connections, on which lock renewals pass large messages on a slow link
 //	call.go                      a message to one particular node, instead of a company's leader
 //	memory.go                    reads, writes and atomic operations

@@ -161,8 +161,9 @@ type Heap struct {
 
 	progress idempotency.Progress // how many attempts at each transaction commitOnce has seen fail, so that it can skip them
 
-	transfers recentTransfers // lets a series of large reads or writes share one bounds check
-	lastRows  rememberedRows  // what a listing shows for a company that has become unavailable
+	fetches   directoryFetches // of refresh; derived Heaps use their parent's
+	transfers recentTransfers  // lets a series of large reads or writes share one bounds check
+	lastRows  rememberedRows   // what a listing shows for a company that has become unavailable
 
 	// Shared with derived Heaps.
 	latency    *latencies

@@ -333,7 +333,7 @@ func (r *request) backoff(ctx context.Context, round int) (_ *message.Message, o
 		r.notifyIfSlow(ctx)
 	}
 	if r.refreshesAfter(round) {
-		r.h.refresh(ctx)
+		r.h.refreshBriefly(ctx)
 	}
 	delay := backoffDelay(round)
 	if r.tooLateToRetry(ctx, delay) {

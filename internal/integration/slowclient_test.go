@@ -125,11 +125,16 @@ func (c *slowClient) measure(f func()) (took time.Duration, carried int) {
 	return took, max(up-upBefore, down-downBefore)
 }
 
+// share returns the fraction of the link's speed that a transfer has reached.
+func (c *slowClient) share(size int, took time.Duration) float64 {
+	return float64(size) / took.Seconds() / float64(c.link.Bandwidth)
+}
+
 // expectEfficient checks that f moves size bytes at 85% of the link's speed, and sends each of them about once.
 func (c *slowClient) expectEfficient(what string, size int, f func()) {
 	c.T.Helper()
 	took, carried := c.measure(f)
-	speed := float64(size) / took.Seconds() / float64(c.link.Bandwidth)
+	speed := c.share(size, took)
 	copies := float64(carried) / float64(size)
 	c.T.Logf("%s: %.0f%% of the link, %.2f copies, %v", what, 100*speed, copies, took.Round(time.Millisecond))
 	if speed < 0.85 || copies > 1.05 {
@@ -191,13 +196,105 @@ func TestSlowClientImportsAndExports(t *testing.T) {
 
 				c.expectEfficient("import", len(file), func() { c.shell("kv import t %q --create", in) })
 
-				// An export waits a round trip for each page, so its speed depends on the distance.
-				if _, carried := c.measure(func() { c.shell("kv export t %q", out) }); carried > len(file)*105/100 {
-					t.Errorf("the export received %d bytes, want about %d", carried, len(file))
+				// An export waits a round trip for each page, so it is a little slower.
+				took, carried := c.measure(func() { c.shell("kv export t %q", out) })
+				speed := c.share(len(file), took)
+				t.Logf("export: %.0f%% of the link", 100*speed)
+				if speed < 0.8 || carried > len(file)*105/100 {
+					t.Errorf("the export reached %.0f%% of the link and received %d bytes, want 80%% and about %d",
+						100*speed, carried, len(file))
 				}
 			})
 		})
 	}
+}
+
+// Short rows are much longer in messages than in the file, so this test asks only that the link is busy with them.
+func TestSlowClientImportsShortRows(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		const rows, maxRowBytes = 150_000, 80
+		c := newSlowClient(t, directRoute, 20*megabit, 1)
+		file := []byte("key,value\n")
+		for i := range rows {
+			file = fmt.Appendf(file, "k%07d,x%x\n", i, randomBytes(5))
+		}
+		in := filepath.Join(t.TempDir(), "in.csv")
+		check(t, os.WriteFile(in, file, 0o600))
+
+		took, carried := c.measure(func() { c.shell("kv import t %q --create", in) })
+		busy := c.share(carried, took)
+		t.Logf("%.0f%% of the link, %d bytes for each row of %d", 100*busy, carried/rows, len(file)/rows)
+		if busy < 0.85 || carried > rows*maxRowBytes {
+			t.Errorf("the import used %.0f%% of the link, and %d bytes for each row; want at least 85%% and at most %d",
+				100*busy, carried/rows, maxRowBytes)
+		}
+	})
+}
+
+// growDirectory adds tables until the directory takes longer to cross 1 Mbit/s than a node may be silent. It returns its
+// epoch and its size.
+func (c *slowClient) growDirectory() (epoch uint64, size int) {
+	for i := 0; size < 20_000; i++ {
+		o := repl.Options{Heap: c.fast.Heap, In: strings.NewReader(""), Out: io.Discard, Err: io.Discard}
+		o.Commands = []string{fmt.Sprintf("kv table %s%d text text", strings.Repeat("t", message.MaxNameLen-4), i)}
+		if status := repl.Run(c.T.Context(), o); status != repl.ExitOK {
+			c.T.Fatalf("%s failed, want success", o.Commands)
+		}
+		d := testcluster.Must[*message.Directory](c.T)(c.fast.Decided(c.T.Context()))
+		epoch, size = d.Epoch, len(message.JSON(d))
+	}
+	time.Sleep(time.Second) // until all nodes have it
+	return epoch, size
+}
+
+// Every late request refreshes the directory. Together they must fetch it once, even if none of them can wait for it.
+func TestSlowClientFetchesDirectoryOnce(t *testing.T) {
+	for _, route := range slowRoutes {
+		for _, patience := range []time.Duration{time.Minute, 50 * time.Millisecond} {
+			testcluster.Subtest(t, fmt.Sprint(route.name, " for ", patience), func(t *testing.T) {
+				c := newSlowClient(t, route, megabit, 1)
+				epoch, size := c.growDirectory()
+				calls := max(1, int(2*time.Second/patience))
+				refresh := func(struct{}) error {
+					for range calls {
+						ctx, cancel := context.WithTimeout(t.Context(), patience)
+						d, _ := c.conn.Directory(ctx) // it returns the cached one with an error
+						cancel()
+						if d.Epoch >= epoch {
+							return nil
+						}
+					}
+					return fmt.Errorf("the client lacks epoch %d after %d refreshes, want it known", epoch, calls)
+				}
+
+				_, carried := c.measure(func() { check(t, wait.Each(make([]struct{}, 20), refresh)) })
+				copies, maxCopies := float64(carried)/float64(size), 1.2
+				if route.forward || route.tls { // the first burst takes so long that the client connects to a second node
+					maxCopies *= 2
+				}
+				t.Logf("%.2f copies", copies)
+				if copies > maxCopies {
+					t.Errorf("the client received %.2f copies of the directory, want at most %.1f", copies, maxCopies)
+				}
+			})
+		}
+	}
+}
+
+// The write takes several times as long as a replica may be silent before its request is repeated.
+func TestSlowClientWritesRegisterOnce(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		const replicas = 3
+		c := newSlowClient(t, directRoute, megabit, 1)
+		value := randomBytes(60_000)
+		_, carried := c.measure(func() {
+			_, err := c.conn.WriteRegister(t.Context(), 1, value)
+			check(t, err)
+		})
+		if carried > replicas*len(value)*105/100 {
+			t.Errorf("the write sent %d bytes, want about %d for each of %d replicas", carried, len(value), replicas)
+		}
+	})
 }
 
 // No frame is slow here. The queue is long because it has many, and the companies' connections compete for the link.
