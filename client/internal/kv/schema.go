@@ -42,15 +42,19 @@ const (
 // marksDrop reports whether k, the state of a table's marker, says that the table is being dropped.
 func (k Value) marksDrop() bool { return k.Version != 0 && k.Kind != markerReadOnly }
 
-// DroppedError reports that the table has been dropped. It may have been created again with another ID.
+// DroppedError reports that the table has been dropped. A marker outlives the drop, so the name may belong to a new table by now,
+// or by the time the user reads the error. The error must therefore never advise dropping that name. An interrupted drop needs no
+// such advice: creating the table again finishes it (see MakeTable).
 func (s *Schema) DroppedError() error {
 	if s.markerVersion != 0 { // s is the placeholder for a namespace that has been removed (see droppedNamespace)
 		return message.Errorf(message.Missing, "namespace %s does not exist; run `ns ls` to list the namespaces, or `ns add` to create one", message.Quote(s.Name))
 	}
 	if s.Pager != nil {
-		return message.Errorf(message.Missing, "namespace %s is being removed; run `ns rm %s` to finish removing it and free its name", s.Name, s.Name)
+		return message.Errorf(message.Missing,
+			"namespace %s was removed, or is being removed; run `ns ls` to see whether it has been created again", s.Name)
 	}
-	return message.Errorf(message.Missing, "the table is being dropped; run `kv drop %s` to finish dropping it and free its name", s.Name)
+	return message.Errorf(message.Missing,
+		"table %s was dropped, or is being dropped; run `kv tables` to see whether it has been created again", s.Name)
 }
 
 // NewestType returns the type of newly written values, and its number.

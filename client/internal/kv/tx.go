@@ -235,7 +235,7 @@ func (st *Store) ExplainConflict(ctx context.Context, c message.CompanyID, x mes
 		if string(x.Key) == string(s.MarkerKey()) {
 			marker, readErr := st.ReadKey(ctx, c, x.Key)
 			if readErr != nil || marker.Kind != markerReadOnly {
-				return message.Errorf(message.CodeOf(err), "table %s is being dropped; nothing was changed", t.Name)
+				return message.Errorf(message.CodeOf(err), "table %s was dropped, or is being dropped; nothing was changed", t.Name)
 			}
 			// The current definition has the pager that caused the marker.
 			if current, findErr := st.findSchema(rpc.CurrentDirectory(ctx, st), t.Name); findErr == nil {
