@@ -27,14 +27,21 @@ func (q *keyedRequest) repeat(node int) *httptest.ResponseRecorder {
 	return q.c.Send(node, q.text, append(q.headers, "Idempotency-Age: 0")...)
 }
 
-// advice returns what a response that has just arrived allows the sender to do: "outdated", a basis to continue with, or "".
+// advice returns what a response that has just arrived allows the sender to do: "outdated" to start again with a new key, a basis
+// to continue with, or "".
 func (q *keyedRequest) advice(w *httptest.ResponseRecorder) string {
 	value, maxAge, conditional := strings.Cut(w.Header().Get(basisHeader), "; max-age=")
 	if !conditional && value != "outdated" {
 		return ""
 	}
+	if conditional && strings.HasPrefix(value, "outdated") {
+		q.c.t.Errorf("the conditional advice %q must not look like the unconditional one", w.Header().Get(basisHeader))
+	}
 	if conditional && time.Since(q.first) >= ok(time.ParseDuration(maxAge+"s"))(q.c.t) {
 		return ""
+	}
+	if value == "restored" {
+		return "outdated"
 	}
 	return value
 }

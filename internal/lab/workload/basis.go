@@ -71,8 +71,9 @@ func (s *Set) openWithBasis(ctx context.Context, q httpRequest, by caller, rng *
 	issued, maxAge, conditional := strings.Cut(a.Header.Get(basisHeader), "; max-age=")
 	limit, _ := time.ParseDuration(maxAge + "s")
 	mayFollow := !c.answered && (!conditional || time.Since(*by.first) < limit)
+	needsNewKey := issued == "outdated" || issued == "restored"
 	switch {
-	case mayFollow && issued == "outdated":
+	case mayFollow && needsNewKey:
 		_ = a.Body.Close()
 		s.issued.Delete(subjectOf(q))
 		*c = carried{text: "none", keySuffix: " again"}
@@ -81,7 +82,7 @@ func (s *Set) openWithBasis(ctx context.Context, q httpRequest, by caller, rng *
 		_ = a.Body.Close()
 		c.text = issued
 		return s.openWithBasis(ctx, q, by, rng)
-	case issued != "outdated" && issued != "":
+	case !needsNewKey && issued != "":
 		s.issued.Store(subjectOf(q), issued)
 	}
 	c.answered = c.answered || a.StatusCode < http.StatusInternalServerError

@@ -21,7 +21,10 @@ const (
 	// outdatedBasis, in the response to a failed request, says that the basis may have caused the failure, and that no attempt with
 	// this key has had or will have an effect. The sender may therefore repeat the request with a new key.
 	outdatedBasis = "outdated"
-	// maxAgeSuffix follows outdatedBasis, or a basis with which to continue under the same key. It makes that advice conditional: the
+	// restoredBasis is outdatedBasis after a restore, and always has maxAgeSuffix. It is another word, so that a sender that
+	// overlooks the suffix does not apply its change twice.
+	restoredBasis = "restored"
+	// maxAgeSuffix follows restoredBasis, or a basis with which to continue under the same key. It makes that advice conditional: the
 	// first attempt must have begun less than so many seconds before the response arrives.
 	maxAgeSuffix = "; max-age=%.6f"
 )
@@ -35,6 +38,10 @@ const (
 
 var errOldBasis = message.Errorf(message.TooOld, "the "+basisHeader+" is out of date, because the heap has since been restored "+
 	"or a company recovered; an earlier attempt may have succeeded; check the data, and send the request again with a new key")
+
+// outdatedBasisText is the message of a response that has outdatedBasis.
+const outdatedBasisText = "the " + basisHeader + " is outdated, because a table has been dropped or changed since it was issued; " +
+	"nothing was changed; send the request again with a new Idempotency-Key, and with " + basisHeader + ": " + noBasis
 
 // checkBasisHeader refuses a basis that the request cannot use.
 func (c *Call) checkBasisHeader() error {
@@ -120,7 +127,9 @@ func (c *Call) changeOnBasis(ctx context.Context, change func(context.Context) e
 	case d.Generations() != c.basis.Generations:
 		return c.adviceAfterRollback(ctx, d, attempt.Age), errOldBasis
 	case refused && !c.basis.Current(d): // every attempt gets this refusal
-		return outdatedBasis, err
+		// The refusal keeps its status and code. Its message describes the old table, and would mislead.
+		refusal := c.s.classify(err)
+		return outdatedBasis, &StatusError{refusal.Status, refusal.Code, outdatedBasisText}
 	}
 	return "", err
 }
@@ -133,7 +142,7 @@ func (c *Call) adviceAfterRollback(ctx context.Context, d *message.Directory, ag
 	// may apply one, and the request must keep its key.
 	next, onlyRecovered := c.basis.Renew(d)
 	if !onlyRecovered {
-		next = outdatedBasis
+		next = restoredBasis
 	}
 
 	since := c.s.cfg.BegunBy(ctx, d, c.began.Add(-age-responseTransit))

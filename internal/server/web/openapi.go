@@ -151,8 +151,8 @@ func headerParameters(rt *Route) (all []object) {
 	if rt.Basis {
 		add(basisHeader, object{"type": "string", "minLength": 1, "maxLength": basis.MaxText},
 			"none, or the value of this header in an earlier response, which saves a round trip. It must be the same in all attempts. "+
-				"If a response has the value outdated, nothing was changed: send the request again with a new key, and with none. "+
-				"A value that ends in \"; max-age=SECONDS\" is only for a request that began less than that long ago")
+				"If a response has exactly the value outdated, nothing was changed: send the request again with a new key, and with none. "+
+				"A value that ends in \"; max-age=SECONDS\" follows a restore or a recovery: see docs/reference/retries.md")
 	}
 	if rt.issuesReceipts() {
 		add(receiptHeader, object{"type": "string", "enum": []string{"yes"}},

@@ -87,7 +87,7 @@ def _follow(advice: str, key: Key, asked: float) -> bool:
         # The change may predate the restore or recovery. If the response may just have been slow, ask again.
         return asked - key.first_sent < float(max_age)
 
-    if basis == "outdated":  # no attempt with this key has changed anything, or ever will
+    if basis in ("outdated", "restored"):  # no attempt with this key has changed anything, or ever will
         key.replace()
         basis = "none"
     key.basis = basis
