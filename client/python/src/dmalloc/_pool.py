@@ -65,6 +65,11 @@ class Pool:
         return self.given + [node for node in self.candidates if node in self._reached]
 
     @property
+    def unreached(self) -> list[Endpoint]:
+        """The candidates that get no requests, because no probe has reached them."""
+        return [node for node in self.candidates if node not in self._reached]
+
+    @property
     def size(self) -> int:
         return len(self.given) + len(self.candidates)
 
@@ -99,7 +104,7 @@ class Pool:
         began, probes = self._probes
         running = not all(probe.done.is_set() for probe in probes)
         if time.monotonic() - began >= (timeout if running else _EXPLORE_INTERVAL) or not probes:
-            nodes = [node for node in self.candidates if node not in self._reached]
+            nodes = self.unreached
             random.SystemRandom().shuffle(nodes)
             probes = [Task("dmalloc-probe", functools.partial(self._probe, n, timeout)) for n in nodes[:_MAX_PROBES]]
             began = time.monotonic()

@@ -31,6 +31,8 @@ _EXPLORE_WAIT = 0.1  # how long a retry waits for probes, which may never get an
 _SURVEY_WAIT = 1.5  # the same after an attempt has timed out, when a retry at the wrong node would take longer
 _GENERATION = "Heap-Generation"
 _ENCLOSING_FENCE: contextvars.ContextVar[dict[str, str] | None] = contextvars.ContextVar("fence", default=None)
+_MAX_LISTED = 8  # addresses in one list of an error message
+_HOST_MISMATCH = {62, 64}  # OpenSSL's codes for a name, and an IP address, that a certificate does not list
 _RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
 TRANSIENT = {"unavailable", "timeout", "busy", "leased", "not_leader", "stale", "retry", "elsewhere", "canceled"}
 MAYBE_APPLIED = {"unavailable", "timeout", "retry", "canceled", "internal"}
@@ -298,7 +300,8 @@ class Transport:
             node = only or better or self.pool.after(node)
             if timed_out:  # the cluster may be slow rather than broken
                 limit *= 2
-        raise _exhausted(what, failures, time.monotonic() - begin, in_doubt) from error
+        unreached = [] if only else [other for other in self.pool.unreached if other not in failures]
+        raise _exhausted(what, failures, unreached, time.monotonic() - begin, in_doubt) from error
 
     def _find_alive(
         self, suspect: Endpoint, tried: Container[Endpoint], wait: float, cancel: Flag | None
@@ -447,16 +450,38 @@ def _unknown(what: str, reason: str) -> errors.Error:
     )
 
 
-def _exhausted(what: str, failures: Mapping[Endpoint, errors.Error], elapsed: float, in_doubt: bool) -> errors.Error:
-    reasons = "; ".join(f"{node}: {failure}" for node, failure in failures.items())
+def _listed(nodes: list[Endpoint]) -> str:
+    more = f" and {len(nodes) - _MAX_LISTED} more" if len(nodes) > _MAX_LISTED else ""
+    return ", ".join(map(str, nodes[:_MAX_LISTED])) + more
+
+
+def _causes(failures: Mapping[Endpoint, errors.Error]) -> str:
+    """Describe each distinct failure once, after the nodes at which it occurred."""
+    nodes_by_cause: dict[str, list[Endpoint]] = {}
+    for node, failure in failures.items():
+        nodes_by_cause.setdefault(str(failure), []).append(node)
+    return "; ".join(f"{_listed(nodes)}: {cause}" for cause, nodes in nodes_by_cause.items())
+
+
+def _exhausted(
+    what: str, failures: Mapping[Endpoint, errors.Error], unreached: list[Endpoint], elapsed: float, in_doubt: bool
+) -> errors.Error:
+    """Return the error of a request that no node has served. `unreached` has the known nodes that got no attempt."""
+    reasons = _causes(failures)
+    others = f"; the client could not reach {_listed(unreached)} either" if unreached else ""
     if in_doubt:
-        return _unknown(what, reasons)
+        return _unknown(what, reasons + others)
     best = max(failures.values(), key=lambda failure: failure.status is not None)  # a node knows more than a socket
     if best.status == OTHER_CLUSTER:  # every node says the same, including what to do
         return best
     advice = "check that these are the nodes' HTTP addresses, and run `dmalloc status`"
-    if isinstance(best, errors.TLSError):
+    if getattr(best.__cause__, "verify_code", None) in _HOST_MISMATCH:
+        advice = (
+            "the node's certificate does not list this host; connect by a name that it lists, "
+            "or run `dmalloc certs DIR --renew` with all hosts in --hosts"
+        )
+    elif isinstance(best, errors.TLSError):
         advice = "check that the cluster uses TLS, and that certs= or DMALLOC_CERTS names its certificates"
-    error = type(best)(f"{what} failed after {elapsed:.1f} s ({reasons}); {advice}")
+    error = type(best)(f"{what} failed after {elapsed:.1f} s ({reasons}){others}; {advice}")
     error.status, error.details = best.status, best.details
     return error

@@ -51,8 +51,8 @@ def connect(
     ca, cert, key:    the same files individually.
     ssl_context:      replaces all of those.
     timeout:          the seconds for each request, including its retries.
-    attempt_timeout:  the seconds that a node may be silent before the next one is tried. That is one which
-                      answers a probe, if any does, and it gets twice as long.
+    attempt_timeout:  the seconds that a node may be silent before the client tries another. The client
+                      prefers a node that answers a probe, and doubles this limit for the next attempt.
     """
     files = any((certs, ca, cert, key))
     if files and ssl_context:
