@@ -2,9 +2,14 @@ package main
 
 import (
 	"cmp"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -36,6 +41,8 @@ peers without a certificate from this CA.
 
 Copy ca.crt to every host, with the certificate and key of each role that runs there, using the same path as on
 this machine. Store ca.key somewhere safe: anyone who has it can issue certificates.
+
+--renew keeps the certificates' hosts. If you add --hosts, that list replaces them, so repeat those still in use.
 
   dmalloc certs DIR                         create certificates for nodes on this machine
   dmalloc certs DIR --hosts alpha,10.0.0.2  create certificates for nodes on these hosts
@@ -82,7 +89,7 @@ func (f *certsFlags) run(cmd *cobra.Command, dir string) error {
 	switch {
 	case f.show: // nothing changes, and the certificates are only listed below
 	case f.renew:
-		err = certs.Renew(dir, f.hosts, f.nodes) // 0 keeps the current number
+		err = f.renewCertificates(dir)
 	default:
 		err = certs.Make(dir, f.hosts, cmp.Or(f.nodes, launcher.DefaultNodes))
 	}
@@ -95,6 +102,51 @@ func (f *certsFlags) run(cmd *cobra.Command, dir string) error {
 		fmt.Println(line)
 	}
 	return certsExit(err)
+}
+
+// renewCertificates renews the certificates in dir, and warns of the hosts that they no longer list.
+func (f *certsFlags) renewCertificates(dir string) error {
+	before := listedHosts(dir)
+	if err := certs.Renew(dir, f.hosts, f.nodes); err != nil { // 0 nodes keeps the current number
+		return err
+	}
+
+	after := listedHosts(dir)
+	dropped := slices.DeleteFunc(before, func(host string) bool { return slices.Contains(after, host) })
+	if len(dropped) > 0 {
+		fmt.Fprintf(os.Stderr, "dmalloc: warning: the new certificates no longer list %s, because --hosts replaces the earlier hosts; "+
+			"to keep them, renew again with all hosts in --hosts\n", strings.Join(dropped, ","))
+	}
+	return nil
+}
+
+// listedHosts returns the host names and IP addresses in the certificates in dir, sorted and without duplicates. It skips whatever
+// is not a certificate: certs.Renew and certs.Describe report the files that matter.
+func listedHosts(dir string) []string {
+	var hosts []string
+	files, _ := os.ReadDir(dir)
+	for _, file := range files {
+		if filepath.Ext(file.Name()) != ".crt" {
+			continue
+		}
+		text, _ := os.ReadFile(filepath.Join(dir, file.Name()))
+		block, _ := pem.Decode(text)
+		if block == nil {
+			continue
+		}
+		certificate, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			continue
+		}
+
+		hosts = append(hosts, certificate.DNSNames...)
+		for _, ip := range certificate.IPAddresses {
+			hosts = append(hosts, ip.String())
+		}
+	}
+
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
 }
 
 // issueRoleCertificate issues a client certificate with a role, and prints how to use it.
@@ -129,9 +181,20 @@ func certsExit(err error) error {
 	case err == nil:
 		return nil
 	case message.CodeOf(err) == message.InvalidArgument:
-		return exit{exitUsage, err}
+		return exit{exitUsage, withoutGoName(err)}
 	}
-	return exit{exitFailed, err}
+	return exit{exitFailed, withoutGoName(err)}
+}
+
+// withoutGoName removes the name of the Go function, such as certs.Make, with which an error of package certs begins.
+func withoutGoName(err error) error {
+	e, ok := errors.AsType[*message.Error](err)
+	if !ok {
+		return err
+	}
+	plain := *e
+	plain.Op = ""
+	return &plain
 }
 
 const certsUsage = "use mutual TLS for all connections, with the certificates in this directory (see dmalloc certs; default: $DMALLOC_CERTS)"
@@ -150,7 +213,7 @@ func clientOptions(dir string, role certs.Role) (client.Options, error) {
 		if variable := variableOf("certs"); dir == os.Getenv(variable) {
 			source = variable
 		}
-		return client.Options{}, exit{exitUsage, fmt.Errorf("%s: %w", source, err)}
+		return client.Options{}, exit{exitUsage, fmt.Errorf("%s: %w", source, withoutGoName(err))}
 	}
 	return client.Options{Certs: c, Token: environmentToken()}, nil
 }
