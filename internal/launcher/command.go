@@ -29,7 +29,8 @@ func (l *Launcher) killable(id message.NodeID) (*member, error) {
 	case m.killing:
 		err = message.Errorf(message.AlreadyDead, "node %s is already being killed", id)
 	case l.living() == 1:
-		err = message.Errorf(message.InvalidArgument, "node %s is the last running node; use `%s` to stop the cluster", id, l.stopCommand())
+		err = message.Errorf(message.InvalidArgument, "node %s is the last running node; use `%s` to stop the cluster, "+
+			"or `kill all --power --for DURATION` to take all nodes down for a while", id, l.stopCommand())
 	}
 	return m, err
 }

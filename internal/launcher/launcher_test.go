@@ -177,7 +177,7 @@ func TestTheLastNodeIsNotKilled(t *testing.T) {
 	for range 4 {
 		if err := <-results; err != nil {
 			failed++
-			wantError(t, err, message.InvalidArgument, "the last running node", "exit")
+			wantError(t, err, message.InvalidArgument, "the last running node", "exit", "kill all --power --for DURATION")
 		}
 	}
 	if failed != 1 || len(pidsOf(l)) != 1 {

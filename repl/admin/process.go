@@ -37,7 +37,8 @@ func processVerbs() []repl.Verb {
 				"that took. It also says when the node's replicas will move to other nodes (--replace-after), and the " +
 				"shell reports it when they do. An interactive shell asks for confirmation if a company would lose its " +
 				"majority. With --for, the launcher revives the node after DURATION. --power simulates a power failure: " +
-				"writes that the node has not synced to disk are dropped or torn. `kill all --power` restarts the nodes " +
+				"writes that the node has not synced to disk are dropped or torn. `kill ID...` refuses to kill the last " +
+				"running node. To take all nodes down, use `kill all --power --for DURATION`, which restarts them " +
 				"after DURATION (default 1s) and waits until they have caught up. To shut the cluster down, use `exit`.",
 			Brief: "Waits until the node's companies have new leaders. The shell asks first if a company would lose its " +
 				"majority. `revive` restarts the node.",
