@@ -29,6 +29,8 @@ func CheckRemoval(
 	switch {
 	case n == nil:
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)
+	case n.Gone && n.Address != "": // the user may have named it by its host
+		return nil, message.Errorf(message.NoSuchNode, "node %s at %s has already left the cluster", id, n.Address)
 	case n.Gone:
 		return nil, message.Errorf(message.NoSuchNode, "node %s has already left the cluster", id)
 	case n.Leaving: // its removal has begun already

@@ -26,6 +26,12 @@ func TestRemovalChecksAndProgress(t *testing.T) {
 		t.Errorf("a node that is down: %v", err)
 	}
 
+	d.Nodes[1].Gone = true
+	refused(1, 0, "node 1 has already left")
+	d.Nodes[1].Address = "dmalloc-4:7000"
+	refused(1, 0, "node 1 at dmalloc-4:7000 has already left")
+	d.Nodes[1].Gone = false
+
 	d.Nodes[2].Leaving = true
 	refused(0, 2, "last running node") // a leaving node takes over nothing
 	if r := Removal(d, 2); r.Done || r.Left != 2 || r.Text != "node 2 still owns 2 companies: 0,1" || !strings.HasPrefix(r.Note, "only 2 nodes remain") {
