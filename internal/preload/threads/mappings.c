@@ -150,6 +150,15 @@ struct range range_of(char *start, size_t size) {
 	return (struct range){.first = table.all + first, .end = table.all + end, .whole = covered == size};
 }
 
+bool has_hole(const char *start, size_t size) {
+	for (size_t i = search(start); size > 0 && i < table.count && table.all[i].start < start + size; i++) {
+		if (table.all[i].unmapped) {
+			return true;
+		}
+	}
+	return false;
+}
+
 static bool can_merge(const struct mapping *a, const struct mapping *b) {
 	bool adjacent = a->end == b->start && a->run == b->run;
 	bool same_file = a->file == b->file && a->file_id == b->file_id;
@@ -222,14 +231,17 @@ long protect_blocks(char *start, size_t size, int prot) {
 	return 0;
 }
 
+static _Noreturn void refuse_protection(char *start) {
+	refuse("rank %d cannot change the protection of the memory at %p; raise vm.max_map_count on its host", rank, (void *)start);
+}
+
 void unprotect_blocks(char *start, size_t size) {
 	struct range range = range_of(start, size);
 	if (range.first == range.end) {
 		return;
 	}
 	if (protect_blocks(start, size, READ_WRITE) != 0) {
-		refuse("rank %d cannot change the protection of the memory at %p; raise vm.max_map_count on its host", rank,
-		       (void *)start);
+		refuse_protection(start);
 	}
 }
 
@@ -264,14 +276,32 @@ static size_t free_if_unmapped(size_t i) {
 	return first;
 }
 
+/* protect_hole makes every access to an unmapped mapping fault, because programs use such holes as guards. */
+static void protect_hole(struct mapping *m) {
+	if (m->scratch) {
+		unmap_scratch_pages(m->start, m->end);
+	}
+	if (protect((struct range){.first = m, .end = m + 1, .whole = true}, PROT_NONE) != 0) {
+		refuse_protection(m->start);
+	}
+}
+
 void unmap(char *start, size_t size) {
 	struct range range = range_of(start, size);
 	for (struct mapping *m = range.first; m < range.end; m++) {
-		m->unmapped = true;
+		m->unmapped = !m->from_malloc; /* only free releases a block */
 	}
 
 	size_t i = search(start);
 	while (i < table.count && table.all[i].start < start + size) {
 		i = free_if_unmapped(i);
+	}
+
+	/* Freeing comes first, so that unmapping a whole run needs no call to the other ranks. */
+	range = range_of(start, size);
+	for (struct mapping *m = range.first; m < range.end; m++) {
+		if (m->unmapped && m->prot != PROT_NONE) {
+			protect_hole(m);
+		}
 	}
 }

@@ -78,6 +78,9 @@ const struct mapping *mapping_of_file(uint64_t file_id);
 /* range_of splits the mappings that cross either end of a range of pages, and returns those inside it. */
 struct range range_of(char *start, size_t size);
 
+/* has_hole reports whether any page of a range has been unmapped, but is still in the table. */
+bool has_hole(const char *start, size_t size);
+
 /* merge_mappings undoes the splits in a range, and at its ends, that are no longer needed. */
 void merge_mappings(char *start, size_t size);
 
@@ -88,5 +91,6 @@ long protect(struct range range, int prot);
 long protect_blocks(char *start, size_t size, int prot);
 void unprotect_blocks(char *start, size_t size);
 
-/* unmap marks pages as unmapped, and frees the runs that have no others left. */
+/* unmap marks pages as unmapped, and frees the runs that have no others left. The pages of the remaining runs are holes, which
+ * it makes inaccessible on all ranks. */
 void unmap(char *start, size_t size);

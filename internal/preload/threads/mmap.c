@@ -257,8 +257,14 @@ long on_mmap(struct trap *t) {
 	if (flags & MAP_HUGETLB) {
 		return -ENOMEM; /* as on a machine that has reserved no huge pages */
 	}
-	if (flags & (MAP_FIXED_NOREPLACE | MAP_32BIT | MAP_GROWSDOWN)) {
-		refuse("it calls mmap with MAP_FIXED_NOREPLACE, MAP_32BIT or MAP_GROWSDOWN");
+	if (flags & MAP_FIXED_NOREPLACE) {
+		refuse("it calls mmap with MAP_FIXED_NOREPLACE");
+	}
+	if (flags & MAP_32BIT) {
+		refuse("it calls mmap with MAP_32BIT");
+	}
+	if (flags & MAP_GROWSDOWN) {
+		refuse("it calls mmap with MAP_GROWSDOWN");
 	}
 
 	if (!(flags & MAP_FIXED)) {
@@ -277,6 +283,15 @@ long on_munmap(struct trap *t) {
 	return run_locked(t, munmap_locked);
 }
 
+/* before_hole returns the mappings of a range from its start up to the first page that is not mapped. */
+static struct range before_hole(struct range range, const char *start) {
+	struct mapping *m = range.first;
+	for (; m < range.end && m->start == start && !m->unmapped; m++) {
+		start = m->end;
+	}
+	return (struct range){.first = range.first, .end = m, .whole = range.whole && m == range.end};
+}
+
 static long mprotect_locked(char *start, size_t size, const struct trap *t) {
 	int prot = (int)t->args[2];
 
@@ -289,10 +304,14 @@ static long mprotect_locked(char *start, size_t size, const struct trap *t) {
 	if (size > 0 && is_from_malloc(range, start, size)) {
 		return protect_blocks(start, size, prot);
 	}
+
+	/* The kernel too changes the pages before a hole, and then fails. */
+	range = before_hole(range, start);
 	if (has_scratch_file(range) && !is_readable(prot)) {
 		refuse("it makes a file's MAP_SHARED mapping unreadable with mprotect");
 	}
-	return range.whole ? protect(range, prot) : -ENOMEM;
+	long error = protect(range, prot);
+	return range.whole ? error : -ENOMEM;
 }
 
 long on_mprotect(struct trap *t) {
@@ -340,11 +359,14 @@ static long mremap_locked(char *start, size_t size, const struct trap *t) {
 	if (!range.whole || (size > 0 && range.first->from_malloc)) {
 		return -EFAULT;
 	}
+	if (has_hole(start, new_size > size ? size : PAGE)) { /* a mapping that shrinks may have holes after its first page */
+		return -EFAULT;
+	}
 	if (size == 0 || new_size == 0) {
 		return -EINVAL;
 	}
 	if (flags & ~MREMAP_MAYMOVE) {
-		refuse("it calls mremap with MREMAP_FIXED or MREMAP_DONTUNMAP");
+		refuse("it calls mremap with %s", (flags & MREMAP_FIXED) ? "MREMAP_FIXED" : "MREMAP_DONTUNMAP");
 	}
 
 	if (new_size <= size) {
@@ -396,7 +418,8 @@ static long discard_locked(char *start, size_t size, const struct trap *t) {
 	}
 
 	for (struct mapping *m = range.first; m < range.end; m++) {
-		if (m->shared && advice != MADV_REMOVE) {
+		bool keeps_contents = m->shared && advice != MADV_REMOVE;
+		if (m->unmapped || keeps_contents) {
 			continue;
 		}
 		if (!m->file || m->scratch) {
@@ -405,7 +428,13 @@ static long discard_locked(char *start, size_t size, const struct trap *t) {
 			refuse("it discards its changes to a mapped file with MADV_DONTNEED");
 		}
 	}
-	return range.whole ? 0 : -ENOMEM;
+	return range.whole && !has_hole(start, size) ? 0 : -ENOMEM;
+}
+
+/* check_mapped is for the calls that change nothing here, but fail on a hole. */
+static long check_mapped(char *start, size_t size, const struct trap *t) {
+	(void)t;
+	return has_hole(start, size) ? -ENOMEM : 0;
 }
 
 long on_madvise(struct trap *t) {
@@ -417,7 +446,7 @@ long on_madvise(struct trap *t) {
 	bool discards = advice == MADV_DONTNEED || advice == MADV_REMOVE || advice == DONTNEED_LOCKED;
 	if (!discards) {
 		bool known = advice >= 0 && advice <= LAST_ADVICE;
-		return known ? 0 : -EINVAL;
+		return known ? run_locked(t, check_mapped) : -EINVAL;
 	}
 
 	/* When a thread ends, glibc blocks even its own signals, and discards the unused part of the stack. Nobody will read that, so
@@ -434,9 +463,16 @@ long on_madvise(struct trap *t) {
 long on_msync(struct trap *t) {
 	uintptr_t start = (uintptr_t)t->args[0];
 	size_t size = (size_t)t->args[1];
+	int flags = (int)t->args[2];
+
+	/* The kernel has nothing to write, but it checks the arguments, and the addresses outside the heap. */
+	long error = raw(SYS_msync, start, size, flags);
+	if (error == -EINVAL) {
+		return error;
+	}
 
 	save_scratch_files(start, start + size);
-	return 0;
+	return error ? error : run_locked(t, check_mapped);
 }
 
 /* The program may ask where its break is, but cannot move it. */

@@ -47,6 +47,7 @@ struct file {
 	size_t size;
 	char *contents; /* the library's mapping of the file itself, which has the same size */
 	size_t length;  /* the bytes of that mapping before the end of the file */
+	bool *holes;    /* for each page, whether the program has unmapped it */
 	struct stat status;
 	struct path path;
 	int keeper; /* the ID of that thread */
@@ -225,8 +226,16 @@ bool maps_scratch_files(void) {
 
 /* Mapping a file. All of this runs on rank 0, except for the public functions. */
 
+static void save_page(const struct file *file, size_t offset) {
+	if (offset < file->length && !file->holes[offset / PAGE]) {
+		memcpy(file->contents + offset, file->start + offset, least(PAGE, file->length - offset));
+	}
+}
+
 static void save(const struct file *file) {
-	memcpy(file->contents, file->start, file->length);
+	for (size_t offset = 0; offset < file->length; offset += PAGE) {
+		save_page(file, offset);
+	}
 }
 
 /* refuse_opening leaves the file up to date for the process that is opening it. The caller holds the lock. */
@@ -263,6 +272,7 @@ static void load(struct file *file, int fd, long offset) {
 		refuse("it maps the file %s with MAP_SHARED, and there is no space for all of that file", file->path.text);
 	}
 	memcpy(file->start, file->contents, file->length);
+	file->holes = private_alloc(file->size / PAGE);
 }
 
 /* watch returns once the file has been unmapped. */
@@ -393,6 +403,7 @@ static long release(struct rpc *call) {
 	save(file);
 	end_lease(file);
 	sys_munmap(file->contents, file->size);
+	sys_munmap(file->holes, file->size / PAGE);
 	scratch.mapped--;
 
 	file->unmapped = true;
@@ -403,6 +414,28 @@ static long release(struct rpc *call) {
 
 void unmap_scratch_file(char *start) {
 	CALL(0, release, (long)start);
+}
+
+static long release_pages(struct rpc *call) {
+	const char *start = (char *)call->args[0];
+	const char *end = (char *)call->args[1];
+
+	pthread_mutex_lock(&lock);
+	struct file *file = files;
+	while (start < file->start || start >= file->start + file->size) {
+		file = file->next;
+	}
+	for (const char *page = start; page < end; page += PAGE) {
+		size_t offset = (size_t)(page - file->start);
+		save_page(file, offset);
+		file->holes[offset / PAGE] = true;
+	}
+	pthread_mutex_unlock(&lock);
+	return 0;
+}
+
+void unmap_scratch_pages(char *start, char *end) {
+	CALL(0, release_pages, (long)start, (long)end);
 }
 
 static long save_overlapping(struct rpc *call) {

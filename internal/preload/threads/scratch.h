@@ -16,9 +16,12 @@ bool is_scratch_file(int fd);
 /* maps_scratch_files reports whether any scratch file is mapped. */
 bool maps_scratch_files(void);
 
-/* map_scratch_file copies a part of a file to new pages. They must stay readable until unmap_scratch_file. */
+/* map_scratch_file copies a part of a file to new pages. They must stay readable until they are unmapped. */
 void map_scratch_file(char *start, size_t size, int fd, long offset);
 void unmap_scratch_file(char *start);
+
+/* unmap_scratch_pages saves some pages of one mapped file for the last time. The rest of the file stays mapped. */
+void unmap_scratch_pages(char *start, char *end);
 
 /* save_scratch_files saves the files whose mappings overlap the addresses from start to just before end. */
 void save_scratch_files(uintptr_t start, uintptr_t end);
