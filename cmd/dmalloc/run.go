@@ -219,6 +219,9 @@ func addThreadsVariables(ctx context.Context, set map[string]string) error {
 
 	// Make OpenMP's idle threads sleep. A thread that spins on a variable keeps its page from the thread that wants to write it.
 	set["OMP_WAIT_POLICY"] = cmp.Or(os.Getenv("OMP_WAIT_POLICY"), "passive")
+
+	// Affinity is ignored. clang's OpenMP runtime would compare the ranks' processors with rank 0's /proc/cpuinfo, and abort.
+	set["KMP_AFFINITY"] = "disabled"
 	return err
 }
 

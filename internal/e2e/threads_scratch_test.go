@@ -6,6 +6,8 @@ import (
 	"crypto/rand"
 	"os"
 	"os/exec"
+	"runtime"
+	"strconv"
 	"testing"
 )
 
@@ -55,7 +57,12 @@ func TestThreadsMapScratchFiles(t *testing.T) {
 		if exec.Command("clang", "-fopenmp", "-o", t.TempDir()+"/probe", source("threads_openmp.c")).Run() != nil {
 			t.Skip("it needs clang and libomp-dev")
 		}
-		h.in(t).matchesNative(run, compiledWith(t, "clang", "threads_openmp.c", "-fopenmp"))
+		program := compiledWith(t, "clang", "threads_openmp.c", "-fopenmp")
+		h.in(t).matchesNative(run, program)
+
+		// As with several machines, the program sees more processors than rank 0's has.
+		manyRanks := strconv.Itoa(runtime.NumCPU() + 1)
+		h.in(t).matchesNative([]string{binary, "run", "-n", manyRanks}, program)
 	})
 }
 
