@@ -71,3 +71,9 @@ func TestThreadsPadOnlyTheFirstSmallBlocks(t *testing.T) {
 		t.Errorf("the pages of four blocks from each function, and the density of many, are %q, want %q", got, want)
 	}
 }
+
+func TestThreadsAllocateOnSmallStacks(t *testing.T) {
+	h := host(t, "-n", "2")
+	program := compiledWith(t, "cc", "threads_malloc_stack.c", "-Wl,-z,now") // lazy binding needs several KiB itself
+	h.matchesNative([]string{binary, "run", "-n", "2"}, program)
+}

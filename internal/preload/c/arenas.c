@@ -420,9 +420,22 @@ static struct arena *sparse_space(size_t n) {
 	return a;
 }
 
+static void write_header(struct run *r, const struct arena *a, const struct run_spec *spec) {
+	/* The new owner is set last, because a previous owner may still look at the run. */
+	r->owner = 0;
+	r->units = spec->units;
+	r->class = spec->class;
+	r->size = spec->size;
+	r->count = spec->size ? (uint32_t)(UNIT - PAGE) / spec->size : 0;
+	r->inverse = spec->size ? UINT32_MAX / spec->size + 1 : 0;
+	memset(r->states, FREE_BLOCK, sizeof r->states);
+	r->magic = magic_of(r, a);
+	r->owner = spec->owner;
+}
+
 /* carve allocates a run, and returns in dirty how many of its units may not be zero. The caller holds the lock. */
-static struct run *carve(const struct run *header, size_t *dirty) {
-	size_t n = header->units;
+static struct run *carve(const struct run_spec *spec, size_t *dirty) {
+	size_t n = spec->units;
 	struct arena *a = heap_is_sparse ? sparse_space(n) : dense_space(n);
 	if (!a) {
 		return NULL;
@@ -435,12 +448,8 @@ static struct run *carve(const struct run *header, size_t *dirty) {
 	heap->touched[a - arenas] = (uint32_t)greatest(touched, first + n);
 	heap->freed -= least(heap->freed, *dirty);
 
-	/* The new owner is set last, because a previous owner may still look at the run. */
 	struct run *r = (struct run *)(a->base + first * UNIT);
-	r->owner = 0;
-	memcpy(&r->units, &header->units, sizeof *r - offsetof(struct run, units));
-	r->magic = magic_of(r, a);
-	r->owner = header->owner;
+	write_header(r, a, spec);
 	return r;
 }
 
@@ -458,7 +467,7 @@ static void zero(struct run *r, size_t units) {
 	}
 }
 
-struct run *run_alloc(const struct run *header, bool zeroed) {
+struct run *run_alloc(const struct run_spec *spec, bool zeroed) {
 	size_t dirty = 0;
 	int error = errno;
 	if (!prepare()) {
@@ -466,7 +475,7 @@ struct run *run_alloc(const struct run *header, bool zeroed) {
 	}
 
 	pthread_mutex_lock(&heap->lock);
-	struct run *r = carve(header, &dirty);
+	struct run *r = carve(spec, &dirty);
 	pthread_mutex_unlock(&heap->lock);
 
 	zero(r, zeroed ? dirty : 0);
@@ -493,7 +502,7 @@ void *shared_root(size_t size) {
 
 	pthread_mutex_lock(&heap->lock);
 	if (!heap->root) {
-		struct run *r = carve(&(struct run){.units = units_for(size)}, &dirty);
+		struct run *r = carve(&(struct run_spec){.units = units_for(size)}, &dirty);
 		zero(r, dirty);
 		heap->root = r ? r + 1 : NULL;
 		heap->root_size = size;

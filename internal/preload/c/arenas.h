@@ -27,6 +27,14 @@ struct run {
 	_Alignas(256) uint8_t states[(UNIT - PAGE) / 16];
 };
 
+/* What a new run is for. It is much smaller than the header, because malloc may run on the small stack of a coroutine. */
+struct run_spec {
+	uint64_t owner;
+	uint32_t units;
+	uint32_t class;
+	uint32_t size; /* of a small block, or 0 for one large block */
+};
+
 struct arena {
 	char *base;
 	uint64_t address; /* identifies it in requests to mapd; the same as base unless the arena is sparse */
@@ -80,8 +88,8 @@ static inline uint32_t units_for(size_t size) {
 	return (uint32_t)(ROUND(size + PAGE, UNIT) / UNIT);
 }
 
-struct run *run_alloc(const struct run *header, bool zeroed); /* NULL on failure, with errno set */
-bool run_free(struct run *r);                                 /* false if it was already free */
-size_t next_used(const struct arena *a, size_t unit);         /* the first used unit from this one on, or SIZE_MAX */
+struct run *run_alloc(const struct run_spec *spec, bool zeroed); /* NULL on failure, with errno set */
+bool run_free(struct run *r);                                    /* false if it was already free */
+size_t next_used(const struct arena *a, size_t unit);            /* the first used unit from this one on, or SIZE_MAX */
 void *shared_root(size_t size);
 bool is_root(const void *p);

@@ -185,16 +185,8 @@ static bool add_run(struct class *c, unsigned class) {
 		c->runs = runs;
 	}
 
-	uint32_t size = size_of(class);
-	struct run header = {
-		.owner = owner_of(class),
-		.units = 1,
-		.class = class,
-		.count = (uint32_t)(UNIT - PAGE) / size,
-		.size = size,
-		.inverse = UINT32_MAX / size + 1,
-	};
-	struct run *r = run_alloc(&header, false);
+	struct run_spec spec = {.owner = owner_of(class), .units = 1, .class = class, .size = size_of(class)};
+	struct run *r = run_alloc(&spec, false);
 	if (!r) {
 		return false;
 	}
@@ -273,7 +265,7 @@ static __attribute__((noinline)) bool fill_cache(unsigned class) {
 }
 
 static __attribute__((noinline)) void *alloc_large(size_t size, bool zeroed) {
-	struct run *r = run_alloc(&(struct run){.units = units_for(size)}, zeroed);
+	struct run *r = run_alloc(&(struct run_spec){.units = units_for(size)}, zeroed);
 	return r ? r + 1 : NULL;
 }
 

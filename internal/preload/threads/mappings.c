@@ -19,11 +19,12 @@ void refuse_allocation(size_t size, const char *what) {
 }
 
 char *try_new_pages(size_t size, const char *label) {
-	struct run header = {.units = units_for(size)};
-	snprintf((char *)header.states, sizeof header.states, "%s", label);
-
-	struct run *run = run_alloc(&header, true);
-	return run ? (char *)(run + 1) : NULL;
+	struct run *run = run_alloc(&(struct run_spec){.units = units_for(size)}, true);
+	if (!run) {
+		return NULL;
+	}
+	snprintf((char *)run->states, sizeof run->states, "%s", label);
+	return (char *)(run + 1);
 }
 
 char *new_pages(size_t size, const char *label) {
