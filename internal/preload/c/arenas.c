@@ -17,6 +17,8 @@ enum {
 	MIN_DISCARD = 16,  /* units; a smaller gap is not worth a request to mapd */
 };
 
+enum { LONG_RUNS = 1 << 22 }; /* the unit of a sparse arena from which runs of several units begin: after 256 GiB */
+
 /* The first page of the first arena. In each arena, a bitmap of the units in use starts at the second page. A sparse arena has
  * a list of ranges there instead, whose cost does not depend on the sizes of the runs. */
 static struct heap {
@@ -241,7 +243,9 @@ static void flip(const struct arena *a, size_t first, size_t n) {
 static size_t first_fit(const struct arena *a, size_t n) {
 	size_t first = first_unit(a);
 	if (heap_is_sparse) {
-		return ranges_first_fit(ranges(a), first, n);
+		/* A process looks at the headers of its runs even after collect has freed them. Longer runs keep away from those
+		 * addresses, because the program could make the page of an old header inaccessible. */
+		return ranges_first_fit(ranges(a), n == 1 ? first : LONG_RUNS, n);
 	}
 
 	size_t end = heap->units[a - arenas];

@@ -92,6 +92,23 @@ static void reserve(void) {
 	walk((struct walk){.start = calloc(3, GIB), .size = 3 * GIB, .stride = MIB, .stored = 1});
 }
 
+/* The allocator remembers where its freed small blocks were. Those addresses must not become a part of a reservation. */
+static void reserve_after_small_blocks(void) {
+	enum { BLOCKS = 4096, SIZE = 2048 };
+	static void *blocks[BLOCKS];
+	for (int round = 0; round < 2; round++) {
+		for (size_t i = 0; i < BLOCKS; i++) {
+			blocks[i] = malloc(SIZE);
+		}
+		for (size_t i = 0; i < BLOCKS; i++) {
+			free(blocks[i]);
+		}
+		for (size_t size = GIB; size >= MIB; size /= 2) {
+			EXPECT(mmap(NULL, size, PROT_NONE, RESERVED, -1, 0) != MAP_FAILED);
+		}
+	}
+}
+
 /* recycle touches many times size bytes, at ever new addresses, but frees them as it goes. */
 static void recycle(size_t size) {
 	enum { ROUNDS = 3 };
@@ -147,6 +164,7 @@ int main(int argc, char **argv) {
 	size_t size = argc > 2 ? strtoul(argv[2], NULL, 10) * MIB : 0;
 	if (strcmp(argv[1], "reserve") == 0) {
 		map_java_counters();
+		reserve_after_small_blocks();
 		reserve();
 	} else if (strcmp(argv[1], "recycle") == 0) {
 		recycle(size);
