@@ -22,8 +22,10 @@ func TestCompose(t *testing.T) {
 		d.engine = d.docker
 		d.install("Docker Compose")
 		d.exercise()
+		d.followRenewal("Renew the containers' certificates")
 		d.followUpdate("Update the containers")
 		d.followRestore("Restore the containers")
+		d.followSalvage("Salvage the containers", "Restore the containers")
 	})
 }
 
@@ -38,8 +40,11 @@ func (d *deployment) docker(args []string) (script string) {
 		c := d.named(args[len(args)-1])
 		d.down(syscall.SIGTERM, c)
 		d.up(c)
-	case line == "compose down":
+	case line == "compose stop":
 		d.down(syscall.SIGTERM, d.containers...)
+	case line == "compose down":
+		running := slices.DeleteFunc(d.containers, func(c *container) bool { return !c.on.running() })
+		d.down(syscall.SIGTERM, running...)
 		d.containers = nil
 	case strings.HasPrefix(line, "compose exec -T "):
 		return d.named(args[3]).script(args[4:]...)
@@ -47,8 +52,7 @@ func (d *deployment) docker(args []string) (script string) {
 		return d.named(args[2]).script(args[3:]...) + " </dev/null"
 	case strings.HasPrefix(line, "compose cp "):
 		name, path, _ := strings.Cut(args[2], ":")
-		c := d.named(name)
-		return fmt.Sprintf("cp -r /proc/%d/root%s %s", c.pid, path, args[3])
+		return fmt.Sprintf("cp -r %s/. %s", d.named(name).volumeAt(path), args[3])
 	case strings.HasPrefix(line, "volume rm --force ") && d.containers == nil:
 		for _, volume := range args[3:] {
 			d.check(os.RemoveAll(filepath.Join(d.work, volume)))

@@ -26,11 +26,13 @@ type kubernetes struct {
 	*deployment
 	set       kubernetesObject  // the StatefulSet, as it was last applied
 	secrets   map[string]string // the directory from which each was created
+	rescue    *container        // the pod of kubernetes-rescue.yaml
 	lastFirst bool              // new pods join one by one, in descending order, so that their node IDs are swapped
 }
 
 func newKubernetes(s *site) *kubernetes {
-	k := &kubernetes{deployment: newDeployment(s, "kubernetes.yaml", "kubernetes-admin.yaml"), secrets: map[string]string{}}
+	d := newDeployment(s, "kubernetes.yaml", "kubernetes-admin.yaml", "kubernetes-rescue.yaml")
+	k := &kubernetes{deployment: d, secrets: map[string]string{}}
 	k.engine = k.kubectl
 	k.install("Kubernetes")
 	return k
@@ -53,8 +55,10 @@ func TestKubernetes(t *testing.T) {
 		k.follow("Collect diagnostics")
 		k.run("tar -tzf sysdump.tar.gz")
 		k.exercise()
+		k.followRenewal("Renew the pods' certificates")
 		k.followUpdate("Update the pods")
 		k.followRestore("Restore the pods")
+		k.followSalvage("Salvage the pods", "Restore the pods")
 	})
 }
 
@@ -106,6 +110,13 @@ func (k *kubernetes) kubectl(args []string) (script string) {
 		k.scale()
 	case line == "apply -f kubernetes-admin.yaml":
 		k.startAdmin()
+	case line == "apply -f kubernetes-rescue.yaml":
+		k.startRescue()
+	case strings.HasPrefix(line, "wait pod/dmalloc-rescue --for=condition=Ready "): // startRescue has waited
+	case strings.HasPrefix(line, "exec dmalloc-rescue -- "):
+		return k.rescue.script(args[3:]...) + " </dev/null"
+	case line == "delete -f kubernetes-rescue.yaml":
+		k.down(syscall.SIGKILL, k.rescue)
 	case line == "rollout status deploy/dmalloc-admin": // startAdmin has waited
 	case strings.HasPrefix(line, fmt.Sprintf("wait statefulset/dmalloc --for=jsonpath={.status.readyReplicas}=%d ", len(k.containers))):
 		k.awaitReady(k.containers...)
@@ -150,6 +161,9 @@ func (k *kubernetes) setSecret(name, dir string) {
 	k.secrets[name] = dir
 	for _, c := range k.containers {
 		k.mountSecrets(c.name, k.set.Spec.Template.Spec)
+	}
+	if k.admin != nil {
+		k.mountSecrets("dmalloc-admin", k.readObjects("kubernetes-admin.yaml")["Deployment dmalloc-admin"].Spec.Template.Spec)
 	}
 }
 
@@ -199,10 +213,24 @@ func (k *kubernetes) startAdmin() {
 	if !ok {
 		k.t.Fatal("the admin pod must belong to a Deployment")
 	}
+	if k.admin != nil { // the test never changes the file, so the pod stays
+		return
+	}
 	k.admin = k.newPod(admin.Metadata.Name, admin.Spec.Template.Spec, nil, "")
 	k.admin.name = "deploy/" + admin.Metadata.Name
 	k.admin.dns = admin.Metadata.Name
 	k.admin.create()
+}
+
+func (k *kubernetes) startRescue() {
+	var pod struct {
+		Metadata struct{ Name string }
+		Spec     kubernetesPod
+	}
+	k.check(yaml.Unmarshal(read(k.t, filepath.Join(k.work, "kubernetes-rescue.yaml")), &pod))
+	k.rescue = k.newPod(pod.Metadata.Name, pod.Spec, nil, "")
+	k.rescue.dns = pod.Metadata.Name
+	k.rescue.create()
 }
 
 type kubernetesProbe struct {
@@ -260,7 +288,10 @@ type kubernetesPod struct {
 	Volumes []struct {
 		Name      string
 		Ephemeral any
-		Secret    struct {
+		Claim     struct {
+			Name string `yaml:"claimName"`
+		} `yaml:"persistentVolumeClaim"`
+		Secret struct {
 			Name string `yaml:"secretName"`
 			Mode int    `yaml:"defaultMode"`
 		}
@@ -350,14 +381,23 @@ func (k *kubernetes) newPod(name string, pod kubernetesPod, claims []string, zon
 	}
 
 	k.mountSecrets(name, pod)
+	existing := map[string]string{} // the claim of each volume that names one
 	for _, v := range pod.Volumes {
-		if v.Ephemeral != nil {
+		switch {
+		case v.Ephemeral != nil:
 			claims = append(claims, v.Name)
-		} else if v.Secret.Name == "" {
+		case v.Claim.Name != "":
+			existing[v.Name] = v.Claim.Name
+		case v.Secret.Name == "":
 			k.t.Fatalf("the volume %s must be a Secret or a claim; an emptyDir would block `kubectl drain`", v.Name)
 		}
 	}
 	for _, m := range spec.Mounts {
+		if claim, ok := existing[m.Name]; ok {
+			c.mounts = append(c.mounts, [3]string{filepath.Join(k.work, claim), m.Path, "rw"})
+			continue
+		}
+
 		source := k.volume(m.Name, name)
 		access := "ro"
 		if slices.Contains(claims, m.Name) {

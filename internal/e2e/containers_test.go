@@ -332,10 +332,48 @@ func (d *deployment) followRestore(heading string) {
 	expectSample(d.t, d.shell(readSample))
 }
 
+// followRenewal runs a procedure that must give every container new certificates.
+func (d *deployment) followRenewal(heading string) {
+	all := append(slices.Clone(d.containers), d.admin)
+	certificates := func(c *container) string { return d.output(c.exec("sh", "-c", "cat /etc/dmalloc/certs/*.crt")) }
+	before := map[*container]string{}
+	for _, c := range all {
+		before[c] = certificates(c)
+	}
+
+	d.follow(heading)
+	for _, c := range all {
+		if certificates(c) == before[c] {
+			d.t.Errorf("%s: %s must have new certificates", heading, c.name)
+		}
+	}
+	expectSample(d.t, d.shell(readSample))
+}
+
+// followSalvage runs a procedure that must save a change that no backup has, and then restores its file in an empty cluster.
+func (d *deployment) followSalvage(heading, restoreHeading string) {
+	d.shell("snap every off; reg w 2 latest")
+	d.follow(heading)
+	d.run("cp salvaged.snap backup.snap")
+	for _, b := range d.procedure(restoreHeading)[1:] {
+		d.run(b.Text())
+	}
+
+	expectSample(d.t, d.shell(readSample))
+	if said := d.shell("reg r 2"); !strings.Contains(said, "latest") {
+		d.t.Errorf("%s: register 2 has %q, want the last change", heading, said)
+	}
+}
+
+// volumeAt returns the directory that is mounted at a path in the container.
+func (c *container) volumeAt(path string) string {
+	i := slices.IndexFunc(c.mounts, func(m [3]string) bool { return m[1] == filepath.Clean(path) })
+	return c.mounts[i][0]
+}
+
 // loseData empties the data volume of a container that is down.
 func (c *container) loseData() {
-	data := slices.IndexFunc(c.mounts, func(m [3]string) bool { return m[1] == "/var/lib/dmalloc" })
-	c.sh(`find "$1" -mindepth 1 ! -name lost+found -delete`, c.mounts[data][0])
+	c.sh(`find "$1" -mindepth 1 ! -name lost+found -delete`, c.volumeAt("/var/lib/dmalloc"))
 }
 
 func (d *deployment) named(name string) *container {
