@@ -96,6 +96,10 @@ static void watch_signals(struct channel *channel, uint64_t mask) {
 }
 
 static struct iovec part_of(const struct call_request *request, struct buffer buffer) {
+	/* The kernel checks the address of an empty part too, and the argument may be a negative number, such as AT_FDCWD. */
+	if (buffer.size == 0) {
+		return (struct iovec){0};
+	}
 	return (struct iovec){.iov_base = (void *)request->args[buffer.argument], .iov_len = buffer.size};
 }
 
