@@ -7,6 +7,7 @@
  */
 #include "clone.h"
 #include "placement.h"
+#include "procfs.h"
 #include "rpc.h"
 #include "stacks.h"
 #include "thread.h"
@@ -80,6 +81,12 @@ static long create_thread(struct rpc *call) {
 
 long on_fork(struct trap *t) {
 	(void)t;
+	const char *script = script_name();
+	if (script) {
+		refuse("%.200s is a script, which starts another process (fork, system, popen or posix_spawn); if it is a wrapper, "
+		       "give dmalloc run the program that it finally starts",
+		       script);
+	}
 	refuse("it starts another process (fork, system, popen or posix_spawn); run only the threaded program itself");
 }
 

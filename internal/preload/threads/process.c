@@ -80,10 +80,40 @@ long on_setitimer(struct trap *t) {
 	return on_home(t);
 }
 
-/* on_exec is for execve and execveat. */
-long on_exec(struct trap *t) {
-	const char *path = (char *)(t->number == SYS_execveat ? t->args[1] : t->args[0]);
+/* check_executable returns 0 if exec would find a file that it may run, or the error that the kernel would return. */
+static long check_executable(int directory, const char *path, int flags) {
+	struct stat file;
+	long error = HOME(SYS_newfstatat, directory, (long)path, (long)&file, flags);
+	if (error) {
+		return error;
+	}
+	if (!S_ISREG(file.st_mode)) {
+		return S_ISLNK(file.st_mode) ? -ELOOP : -EACCES;
+	}
 
+	bool is_descriptor = *path == 0; /* as in fexecve */
+	return is_descriptor ? 0 : HOME(SYS_faccessat, directory, (long)path, X_OK);
+}
+
+/* on_exec is for execve and execveat. A call that would fail anyway is not refused, because execvp tries each entry of PATH. */
+long on_exec(struct trap *t) {
+	bool has_directory = t->number == SYS_execveat;
+	int directory = has_directory ? (int)t->args[0] : AT_FDCWD;
+	const char *path = (char *)(has_directory ? t->args[1] : t->args[0]);
+	int flags = has_directory ? (int)t->args[4] : 0;
+
+	long error = check_executable(directory, path, flags);
+	if (error) {
+		return error;
+	}
+
+	const char *script = script_name();
+	if (script) {
+		refuse(
+			"%.120s is a script, which runs %.120s with exec; if it is a wrapper, give dmalloc run the program that it finally "
+			"starts (for pyenv, see `pyenv which`); otherwise give it the interpreter's path, followed by the script",
+			script, path);
+	}
 	refuse("it runs %.200s with exec; give that program to dmalloc run directly, "
 	       "and set its environment variables before `dmalloc`",
 	       path);

@@ -5,6 +5,7 @@
 #include "rpc.h"
 #include "thread.h"
 
+#include <elf.h>
 #include <sys/prctl.h>
 
 /* The strings of the arguments, directly followed by those of the environment. Only rank 0 uses this. */
@@ -51,6 +52,31 @@ void path_of(int fd, struct path *path) {
 	snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
 	memset(path, 0, sizeof *path);
 	HOME(SYS_readlink, (long)link, (long)path->text, sizeof path->text - 1);
+}
+
+/* read_start reads the first bytes of one of rank 0's files. After an error, the buffer is unchanged. */
+static void read_start(const char *path, void *buffer, size_t size) {
+	long fd = HOME(SYS_open, (long)path, O_RDONLY | O_CLOEXEC);
+	if (fd >= 0) {
+		HOME(SYS_read, fd, (long)buffer, (long)size);
+		HOME(SYS_close, fd);
+	}
+}
+
+const char *script_name(void) {
+	/* The kernel records the path that was given to exec, even though it then runs the interpreter. */
+	Elf64_auxv_t entries[64] = {0};
+	read_start("/proc/self/auxv", entries, sizeof entries);
+	const char *path = NULL;
+	for (size_t i = 0; i < COUNT(entries); i++) {
+		if (entries[i].a_type == AT_EXECFN) {
+			path = (char *)entries[i].a_un.a_val;
+		}
+	}
+
+	char start[3] = "";
+	read_start(path, start, sizeof start - 1);
+	return strcmp(start, "#!") == 0 ? path : NULL;
 }
 
 void copy_arguments(void) {

@@ -33,6 +33,9 @@ struct path {
 /* path_of finds the path of one of the program's descriptors. Only a thread of the program may call it. */
 void path_of(int fd, struct path *path);
 
+/* script_name returns the path that the user has run if it is a script, or NULL. It opens files, so it is only for refusals. */
+const char *script_name(void);
+
 /* copy_arguments keeps /proc/self/cmdline and /proc/self/environ readable. Rank 0 calls it before the program's memory moves. */
 void copy_arguments(void);
 
