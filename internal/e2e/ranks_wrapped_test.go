@@ -24,6 +24,13 @@ func TestRanksWaitForTheProgramOfAScript(t *testing.T) {
 		if j.cmd.ProcessState.ExitCode() != 143 || strings.Contains(j.said(), "got SIGKILL") != killed {
 			t.Errorf("%v: %s; want status 143, and a mention of SIGKILL: %v", j.cmd.ProcessState, j.said(), killed)
 		}
+		want := "rank 0 on node 0 ended after SIGTERM; dmalloc waited"
+		if killed {
+			want = "rank 0 on node 0 was killed by SIGTERM"
+		}
+		if !strings.Contains(j.said(), want) {
+			t.Errorf("standard error has %q, want %q", j.said(), want)
+		}
 		if left := j.marked(); left != "" {
 			t.Errorf("%d processes are left, want none", len(left))
 		}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -56,6 +57,8 @@ type rank struct {
 	turn     chan struct{} // closed when the supervisor may be started
 	first    bool          // it is the first rank on its host
 	exited   bool          // the program has exited
+	outlived bool          // after the user's SIGTERM, its process group has outlived its own process
+	killed   bool          // it needed SIGKILL
 	finished bool          // the supervisor has finished, or its link is lost
 }
 
@@ -99,7 +102,6 @@ type coordinator struct {
 	started bool               // all ranks have been told to start
 	ending  bool               // all ranks have been told to end
 	failure *Failure           // the first one
-	killed  []string           // the ranks that needed SIGKILL
 	notices chan []byte        // lines for standard error
 
 	interrupt   syscall.Signal   // the latest signal that asked the job to end
@@ -150,7 +152,7 @@ func Run(ctx context.Context, job Job) *Failure {
 		case <-c.lingering: // see handleExit; the user's next signal ends the job (see forward)
 			if !c.ending {
 				c.notices <- fmt.Appendf(nil, "dmalloc: waiting for %s to finish after %s; send the signal again to end the job\n",
-					c.running(), unix.SignalName(c.interrupt))
+					c.list(isRunning), unix.SignalName(c.interrupt))
 			}
 		case <-flushTimeout: // the user wants the job to end, but nobody reads the rest of its output
 			return c.abandonOutput(gone)
@@ -215,8 +217,8 @@ func (c *coordinator) abandonOutput(gone <-chan struct{}) *Failure {
 // that had to be killed, and makes sure that the text can be printed on a line of its own.
 func (c *coordinator) result() *Failure {
 	if c.failure != nil && c.failure.Text != "" {
-		if len(c.killed) > 0 {
-			c.failure.Text += fmt.Sprintf("; %s did not end within %v of SIGTERM, and got SIGKILL", rankList(c.killed), grace)
+		if slices.ContainsFunc(c.ranks, wasKilled) {
+			c.failure.Text += fmt.Sprintf("; %s did not end within %v of SIGTERM, and got SIGKILL", c.list(wasKilled), grace)
 		}
 		c.outputs[stderr].endLine()
 	}
@@ -260,8 +262,11 @@ func (c *coordinator) handle(e event) {
 		c.handleReady(e)
 	case e.Kind == exited:
 		c.handleExit(r, syscall.WaitStatus(e.N))
-	case e.Kind == outlived && c.lingering == nil:
-		c.lingering = time.After(grace)
+	case e.Kind == outlived:
+		r.outlived = true
+		if c.lingering == nil {
+			c.lingering = time.After(grace)
+		}
 	}
 }
 
@@ -278,9 +283,7 @@ func (c *coordinator) handleFinished(e event) {
 
 	// In the frame finished, N is 1 if the rank needed SIGKILL. The event of a lost link has an empty frame.
 	r.finished = true
-	if neededKill := e.N != 0; neededKill {
-		c.killed = append(c.killed, strconv.Itoa(r.number))
-	}
+	r.killed = e.N != 0
 	last := c.countRank(finished)
 	if last {
 		c.closeLinks()
@@ -325,6 +328,12 @@ func (c *coordinator) handleExit(r *rank, status syscall.WaitStatus) {
 			failure.Text = ""
 		}
 	}
+
+	// The status is only the script's. "Killed" would suggest that its program had no time to save its work.
+	scriptTerminated := r.outlived && status.Signaled() && status.Signal() == syscall.SIGTERM
+	if scriptTerminated && !c.ending && !c.threads {
+		failure.Text = fmt.Sprintf("%s ended after SIGTERM; dmalloc waited for the programs that it had started to exit", r)
+	}
 	c.failure = cmp.Or(c.failure, failure) // the first failure stays
 
 	failedUnprompted := failure != nil && !c.stopping
@@ -353,19 +362,17 @@ func (r *rank) exitFailure(status syscall.WaitStatus) *Failure {
 	return nil
 }
 
-// running lists the ranks that have not exited.
-func (c *coordinator) running() string {
+func isRunning(r *rank) bool { return !r.exited }
+func wasKilled(r *rank) bool { return r.killed }
+
+// list names the ranks that match, in order, as in "rank 1" or "ranks 1, 2".
+func (c *coordinator) list(matches func(*rank) bool) string {
 	var numbers []string
 	for _, r := range c.ranks {
-		if !r.exited {
+		if matches(r) {
 			numbers = append(numbers, strconv.Itoa(r.number))
 		}
 	}
-	return rankList(numbers)
-}
-
-// rankList formats rank numbers for a message, as in "rank 1" or "ranks 1, 2".
-func rankList(numbers []string) string {
 	return plural.Noun(len(numbers), "rank") + " " + strings.Join(numbers, ", ")
 }
 
