@@ -79,9 +79,11 @@ shared, and its files are those of this machine. The program gives its usual res
 message that names what is unsupported, such as fork. Only an admin can access that memory through the cluster, or
 your Unix user if the cluster has no tokens or certificates. The program does not get DMALLOC_TOKEN.
 
-The shell command maps lists the running programs. Only memory from malloc is covered: memory from mmap or from a
-program's own allocator stays on this machine, and a library loaded with RTLD_DEEPBIND can crash the program.
-Semaphores and pthread mutexes in shared memory work between nodes. See docs/programs.md and docs/parallel.md.`,
+Without --threads, only memory from malloc is paged to other nodes: memory from mmap or from a program's own allocator
+stays on this machine, and a library loaded with RTLD_DEEPBIND can crash the program.
+
+The shell command maps lists the running programs. Semaphores and pthread mutexes in shared memory work between nodes.
+See docs/programs.md and docs/parallel.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			changed := cmd.Flags().Changed
 			switch {
