@@ -87,7 +87,8 @@ long on_fork(struct trap *t) {
 		       "give dmalloc run the program that it finally starts",
 		       script);
 	}
-	refuse("it starts another process (fork, system, popen or posix_spawn); run only the threaded program itself");
+	refuse("it starts another process (fork, system, popen or posix_spawn); run only the threaded program itself, "
+	       "without a pager or other helper programs");
 }
 
 long on_clone(struct trap *t) {
