@@ -62,7 +62,7 @@ func (c caller) LastHeard(n message.NodeID) time.Time           { return c.h.cfg
 func (c caller) Free(ctx context.Context, a message.Addr) error { return c.h.Free(ctx, a) }
 
 func (c caller) Lookup(ctx context.Context, a message.Addr) (message.Allocation, error) {
-	return c.h.Lookup(ctx, a)
+	return c.h.lookupStored(ctx, a)
 }
 
 func (c caller) ReadAt(ctx context.Context, p []byte, a message.Addr) error {

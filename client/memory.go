@@ -49,6 +49,10 @@ func (h *Heap) outsideHeapError(a message.Addr) error {
 	if a >= message.PrivateBase && a < message.PrivateBase+message.PrivateSize {
 		return message.Errorf(message.Forbidden, "%s is in the address range of programs' private heaps, which other clients cannot access; run `maps` to list them", a)
 	}
+	if a.Sparse() {
+		return message.Errorf(message.NotAllocated, "%s is in the address range of programs that run with --threads, which supports "+
+			"only single reads and writes, outside transactions and snapshots; use `r` or `w`", a)
+	}
 	last := message.CompanyID(max(1, len(h.directory().Companies)-1))
 	return message.Errorf(message.NotAllocated, "%s is outside the heap, which spans %s to %s", a, message.Addr(message.HeapBase), last.Limit()-1)
 }
@@ -242,13 +246,16 @@ func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do p
 // ReadAt reads len(p) bytes at address a into p. It reads all of them or fails; then p may hold some of them.
 //
 // NotAllocated means that no allocation contains a, OutOfBounds that the allocation ends before the last byte, and InvalidArgument
-// that p is empty.
+// that p is empty. The address may also be a pointer of a program that runs with --threads: see [Heap.Lookup].
 func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	if len(p) == 0 {
 		return message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the minimum size is 1 byte", a)
 	}
 	if scope.Active(ctx) {
 		return h.readScoped(ctx, p, a)
+	}
+	if a.Sparse() {
+		return h.readSparse(ctx, p, a)
 	}
 	if h.readsLocally(ctx, a) && h.cfg.Local.Read(a, message.Txn{}, p) { // this process is a node, and caches the pages
 		return nil
@@ -313,6 +320,9 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 	}
 	if scope.Active(ctx) {
 		return Written{}, h.writeScoped(ctx, p, a)
+	}
+	if a.Sparse() {
+		return Written{}, h.writeSparse(ctx, p, a)
 	}
 
 	// A long write checks its bounds first, so that one that does not fit writes nothing. A short one is tried as one message, and
@@ -414,7 +424,18 @@ func wordOutOfBounds(a message.Addr) error {
 
 // Lookup describes the allocation that contains a: its address and size, and the companies and nodes that store it. NotAllocated
 // means that there is none.
+//
+// In the sparse heap of a program that runs with --threads, the consecutive pages that the program has touched count as an
+// allocation, from the page of a on and up to 1 GiB. InvalidArgument means that several programs have touched that page.
 func (h *Heap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, error) {
+	if a.Sparse() && snapshotOf(ctx) == nil {
+		return h.lookupSparse(ctx, a)
+	}
+	return h.lookupStored(ctx, a)
+}
+
+// lookupStored is Lookup for the allocations that companies store.
+func (h *Heap) lookupStored(ctx context.Context, a message.Addr) (message.Allocation, error) {
 	if p := snapshotOf(ctx); p != nil {
 		return h.lookupInSnapshot(p, a)
 	}

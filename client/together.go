@@ -89,7 +89,7 @@ func (h *Heap) sizesToFree(ctx context.Context, changes []TxChange) ([]uint64, e
 	sizes := make([]uint64, len(changes))
 	for some := range slices.Chunk(frees, maxLookups) {
 		err := wait.Each(some, func(i int) error {
-			x, err := h.Lookup(ctx, changes[i].Address)
+			x, err := h.lookupStored(ctx, changes[i].Address)
 			sizes[i] = x.Size
 			return err
 		})

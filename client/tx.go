@@ -613,7 +613,7 @@ func (tx *Tx) free(ctx context.Context, a message.Addr) error {
 	if err := tx.usable(); err != nil {
 		return err
 	}
-	x, err := tx.h.Lookup(ctx, a)
+	x, err := tx.h.lookupStored(ctx, a)
 	if err != nil {
 		return err
 	}

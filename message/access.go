@@ -50,7 +50,7 @@ func (a Access) Permit(need Access, credential, action string) error {
 // confines a read-only client to that client's own transactions, and writes back only register values that a replica holds.
 func (m *Message) Needs() Access {
 	need := specs[m.Op].Access
-	// In MAPD, PAGER, MAP, NAME, REGKEY and REGLIARS, Value selects a step, and the steps differ in the role that they need.
+	// In MAPD, SPARSE, PAGER, MAP, NAME, REGKEY and REGLIARS, Value selects a step, and the steps need different roles.
 	switch m.Op {
 	// A transaction without changes only takes locks. A reader sends one if the data keeps changing while it reads. Asking for a
 	// receipt needs the usual role.
@@ -74,6 +74,10 @@ func (m *Message) Needs() Access {
 		}
 	case MAPD:
 		if m.Value != 0 { // MapdStart, which starts the daemon
+			return ReadWrite
+		}
+	case SPARSE:
+		if m.Value >= SparseWrite {
 			return ReadWrite
 		}
 	case PAGER:

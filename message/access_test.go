@@ -19,6 +19,8 @@ func TestNeeds(t *testing.T) {
 		"the end of a free":         {Message{Op: FINISH, Address: HeapBase}, ReadWrite},
 		"showing the monkey":        {Message{Op: MONKEY, Data: JSON(MonkeyRequest{})}, ReadOnly},
 		"starting the monkey":       {Message{Op: MONKEY, Data: []byte(`{"do":"","DO":"start"}`)}, Admin},
+		"reading a sparse heap":     {Message{Op: SPARSE, Value: SparseRead}, ReadOnly},
+		"writing a sparse heap":     {Message{Op: SPARSE, Value: SparseWrite}, ReadWrite},
 		"starting mapd":             {Message{Op: MAPD, Value: 1}, ReadWrite},
 		"a step of mapd":            {Message{Op: MAP, Value: MapSave}, Admin},
 		"listing a writer":          {Message{Op: REGKEY, Value: KeyRegister}, ReadWrite},

@@ -582,7 +582,7 @@
 //	signatures   117 REGSHOW, 118 REGPERMIT, 119 REGSTORE, 120 REGKEY, 121 REGLIARS: section 22
 //	retries      122 RECORD: section 4
 //	names        124 TAGS, 134 NAMES, and names in MALLOC, COMMIT and NAME: section 23
-//	mappings     113 MAP, 114 MAPS, 115 RENEW, 116 MAPD: section 21
+//	mappings     113 MAP, 114 MAPS, 115 RENEW, 116 MAPD, 145 SPARSE: section 21
 //	transactions 22 RESERVE, 23 COMMIT, 24 CONFIRM, 25 ABORT, 26 OUTCOME, 27 DROP, 28 FINISH: section 5
 //
 // The launcher executes the following operations, called orders, because it controls the nodes' processes. Value is the target

@@ -289,6 +289,9 @@
 //	                                         rejoin. Missing: the mapping has ended
 //	MAPD    value, address                   to any node. The reply is a MapdReport, with the page at address or with the
 //	                                         busiest pages
+//	SPARSE  value, address, size, data       to the home of a sparse mapping, whose own address is in length. Value is the
+//	        token, length                    step. The reply has a count in size, or the bytes in data. NotAllocated: the
+//	                                         page is not touched. Nodes do not deduplicate it, so a write is sent once
 //
 // From format 6 on, a mapping can have a File: the exact size, mode and owner of a POSIX shared memory object. MapCreate
 // allocates an empty one, and MapChange changes it and starts a new epoch. Both have a FileChange in their MapStep.

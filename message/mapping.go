@@ -270,6 +270,19 @@ const (
 	SparseSize = 4 << 40
 )
 
+// Sparse reports whether the address is in the range of sparse mappings.
+func (a Addr) Sparse() bool { return a >= SparseBase && a < SparseBase+SparseSize }
+
+// The steps of SPARSE, in its Value.
+const (
+	SparseFind  = iota // count the bytes at Address, up to Size, that are in consecutive touched pages
+	SparseRead         // read Size bytes at Address
+	SparseWrite        // write Data at Address
+)
+
+// MaxSparseRange limits the Size of SparseFind, and thus one read or write of a sparse mapping.
+const MaxSparseRange = 1 << 30
+
 // The values of Mapped.Kind.
 const (
 	SharedMemory  = "shared"

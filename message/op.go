@@ -207,6 +207,8 @@ const (
 
 	STEP // deliver or drop a Raft message of a held company, or end a replica's timer, as Data says
 
+	SPARSE // find, read or write bytes of a sparse mapping, at its home; Value is the step: section 21
+
 	opEnd
 )
 
@@ -309,6 +311,9 @@ var specs = [math.MaxUint8 + 1]Spec{
 	MAPS:  unlogged("MAPS", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	RENEW: unlogged("RENEW", ToNode, FromJoinersOrNodes, Admin, sendOnce, allowLate),
 	MAPD:  unlogged("MAPD", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+
+	// The memory of programs that run with --threads. The mapping decides which callers it admits.
+	SPARSE: unlogged("SPARSE", ToNode, FromAnyone, ReadOnly, sendOnce, refuseLate),
 
 	// Snapshots.
 	SNAP:     logged("SNAP", ToCompany, FromAnyone, Admin, "take a snapshot", noReceipt, noDoubt, since(SnapshotsFormat, "snapshots")),

@@ -23,6 +23,7 @@ func (n *Node) coreService() service.Service {
 		message.METRICS:    answerMetrics,
 		message.JOURNAL:    answerJournal,
 		message.MAPD:       answerMapd,
+		message.SPARSE:     answerSparse,
 
 		// Membership and replication.
 		message.GOSSIP:  answerGossip,

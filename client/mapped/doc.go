@@ -1,8 +1,9 @@
 // Package mapped is the control plane of distributed shared memory: it creates, lists and ends the mappings through which
 // programs access an allocation with ordinary loads and stores. Programs call the methods of [MapClient] on a client.Heap.
 //
-// No page data passes through this package. Package client/mem maps the memory into a process, and each node's mapd daemon
-// moves pages between nodes. The state of a mapping is replicated: each transition is one MAP entry in the log of the
+// Page data passes through this package only if a client accesses the heap of `dmalloc run --threads` ([FindSparse]).
+// Package client/mem maps the memory into a process, and each node's mapd daemon moves pages between nodes.
+// The state of a mapping is replicated: each transition is one MAP entry in the log of the
 // allocation's company ([MapStep]), so a mapped allocation must be stored in a single company.
 //
 // Listings combine that state with the reports of the daemons. The reports are not taken at one instant, and those of

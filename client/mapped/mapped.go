@@ -20,6 +20,7 @@ import (
 //	MapWith, MapStep, AtAddress   mapd opens, changes and queries the mappings of its programs
 //	Mappings                      mapd finds the accounts of a job
 //	Mapd, Mapds                   fetch the reports of the daemons
+//	FindSparse                    reads, writes and lookups find the job that an address belongs to
 //	Save                          a snapshot has the unsaved units written to the log
 
 // Backend is what shared memory needs from the client.

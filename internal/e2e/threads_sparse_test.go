@@ -125,7 +125,7 @@ func TestThreadsRunWithFewAddresses(t *testing.T) {
 	h.isEmpty()
 }
 
-// The pages of a sparse heap never reach a company, so not even a permitted request finds them.
+// The pages of a sparse heap never reach a company, so its allocations have only zeros.
 func TestThreadsKeepSparseHeapOutOfCompanies(t *testing.T) {
 	data := t.TempDir()
 	h := host(t, "-n", "2", "--data", data)

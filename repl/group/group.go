@@ -160,7 +160,7 @@ func (op Op) fits(d *message.Directory) bool {
 		return d.Settings.Runs == 0
 	}
 	if op.Table == "" {
-		return true
+		return !op.Address.Sparse() // batches and transactions reach only the companies
 	}
 	t := d.Table(op.Table)
 	return t != nil && t.Key != "content" && t.Pager == nil

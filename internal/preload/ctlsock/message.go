@@ -70,6 +70,7 @@ const (
 	WaitedUnits   // address, token, a count. Also returns the number of units that have a time
 	Discard       // the first four arguments of Watch: clear whole pages of a sparse arena, and free them on all nodes
 	AwaitShortage // address, token. Waits until a sparse arena has run out of memory. Returns the reason as data
+	AccessSparse  // address, token, the step of SPARSE, an offset, a size, the caller; data: as in SPARSE. Returns a size, and data
 )
 
 // The attributes that ChangeFile can set.

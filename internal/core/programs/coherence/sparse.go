@@ -52,6 +52,17 @@ func (h *Home) recoverSparse() {
 // Touched returns the number of pages that the members have, and whether a request waits because that has reached the quota.
 func (h *Home) Touched() (pages int, starved bool) { return h.touched, h.starved }
 
+// TouchedRun returns how many consecutive pages, from first on and at most n, are touched and not about to be discarded.
+func (h *Home) TouchedRun(first, n int) int {
+	n = min(n, h.pagesBeforeDiscards(first))
+	for i := range n {
+		if !h.pages.get(first + i).isTouched() {
+			return i
+		}
+	}
+	return n
+}
+
 // SetQuota sets the number of pages that may be touched. It is 0 at the start of each epoch.
 func (h *Home) SetQuota(pages int) {
 	h.quota = pages

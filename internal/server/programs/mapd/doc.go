@@ -28,6 +28,7 @@
 //   - A job is a parallel program of `dmalloc run -n`, and its processes are its ranks. Its heap consists of scratch mappings,
 //     whose pages are saved to the log only on request.
 //   - A sparse mapping is the heap of a job with --threads. Its pages are charged when touched, and never saved (sparse.go).
+//     Clients of the cluster read and write them through the home (sparse_access.go).
 //   - A mailbox is a socket through which a rank exchanges datagrams with the other ranks of its job (mailbox.go).
 //   - A session is one run of the supervisor. A node whose session has changed has lost all pages that it had.
 //

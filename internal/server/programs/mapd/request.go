@@ -83,6 +83,8 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 		g.put = nil
 	case isFileOp, q.Op == ctlsock.Waited, q.Op == ctlsock.WaitedUnits: // these also begin with the object's address and token
 		return g.file(q)
+	case q.Op == ctlsock.AccessSparse:
+		return g.accessSparse(q)
 	case q.Op == ctlsock.AwaitShortage:
 		a.Data, err = g.awaitShortage(message.Addr(q.Args[0]), q.Args[1])
 	case q.Op == ctlsock.Open, q.Op == ctlsock.Unlink, q.Op == ctlsock.NewArena, isFileNameOp:
