@@ -54,6 +54,11 @@ func TestThreadsForwardCallsWithAReleasedNode(t *testing.T) {
 	for _, nodes := range []string{"0,1,2", "1,2,0"} {
 		h.matchesNative([]string{binary, "run", "--connect", f.address(1), "-n", "3", "--node", nodes}, forwardingProgram(t))
 	}
+
+	// The mapd of a node that is killed would outlive the test.
+	for i := range f.size {
+		f.stop(i)
+	}
 }
 
 // repeater is a program whose thread on rank 1 repeats system calls on request.
