@@ -128,21 +128,16 @@ func (h *Heap) sendFetch(ctx context.Context, f *directoryFetch) {
 	m.Target = f.from
 	m.Final = f.from
 	h.identifyUser(ctx, m)
-	trace := h.tracer()
-	if trace != nil {
+	if trace := h.tracer(); trace != nil {
 		m.Flags |= message.Traced
+		trace(Event{Message: new(*m)}) // the carrier may change m
 	}
 
-	traced := *m // the carrier may change m
 	now := time.Now()
 	id := h.submit(f.from, m, f.end)
 	f.mu.Lock()
 	f.transit = h.beginTransit(f.from, id, now)
 	f.mu.Unlock()
-
-	if trace != nil { // only now, so that a slow tracer does not delay the other callers
-		trace(Event{Message: &traced})
-	}
 }
 
 // awaitFetch waits until a fetch has ended. It reports false if ctx ends first, or if the node has been silent for its usual
