@@ -75,13 +75,13 @@
 //	thread      the IDs and the end of the program's threads
 //	machines    the ranks' processors
 //	placement   the rank of a new thread
-//	clone       creating threads
 //	signals     signal actions and delivery
 //	caller      sending a system call to another rank
 //	clocks      time
 //	futexes     waiting and waking
 //	home        forwarding a call to rank 0
 //	procfs      the program's entries in /proc
+//	clone       creating threads
 //	terminal    /dev/tty
 //	scratch     files in /dev/shm that are mapped with MAP_SHARED
 //	mappings    the table of the program's mappings
