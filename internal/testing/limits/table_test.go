@@ -282,6 +282,10 @@ func programLimits() area {
 	return area{name: "programs", limits: []limit{
 		{what: "heap size of a program", source: "message PrivateSize", unit: inBytes, beyond: "`malloc` returns NULL", provedBy: "internal/e2e TestPrivatePagesSurvive"},
 		{what: "nodes that map a shared region concurrently", source: "message MaxMappers", beyond: "`out_of_memory`", provedBy: "internal/core/programs/coherence TestTooManyMappers"},
+		{
+			what: "one read or write in the heap of `--threads`", source: "message MaxSparseRange", unit: inBytes,
+			beyond: "`out_of_bounds`", provedBy: "internal/server/programs/mapd TestSparseRequestsAreBounded",
+		},
 		{what: "ranks of `dmalloc run -n`", source: "internal/launcher/ranks MaxRanks", beyond: "exit status 2", provedBy: "internal/e2e TestRanks"},
 		{what: "shared regions per company", source: "message MaxMappings", beyond: noSpace, try: func(u *user, n int) refusal {
 			return u.upTo("mappings", n, func(int) refusal {
