@@ -29,7 +29,10 @@ func scripts(t *testing.T, dir string) {
 			e.Setenv("TMPDIR", e.WorkDir)
 			e.Setenv("XDG_CACHE_HOME", filepath.Dir(binary)+"/cache")
 			e.Setenv("NO_COLOR", "1")
-			return nil
+
+			pythonClient, err := filepath.Abs("../../client/python/src") // bench compare measures it
+			e.Setenv("PYTHONPATH", pythonClient)
+			return err
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
 			"status":   exitStatus,
