@@ -123,7 +123,7 @@ func (c *conn) read() error {
 		fullBufferSize = clientBufferSize
 	}
 	socket := &progressReader{c: c}
-	defer socket.endFrame()
+	defer socket.cancelFirstReport()
 	r := bufio.NewReaderSize(socket, initialBufferSize)
 
 	maxSize := c.class.maxFrameSize()
@@ -155,7 +155,7 @@ func (c *conn) read() error {
 		if err != nil {
 			return c.readFailed(err)
 		}
-		socket.endFrame()
+		socket.endFrame(r.Buffered())
 		if !corked {
 			corked = true
 			c.queue.cork()

@@ -285,20 +285,38 @@ func (o *dialer) relayWorks(ctx context.Context, c *conn) bool {
 	}
 
 	begin := time.Now()
-	answers := func(timeout time.Duration) bool {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		_, err := t.Call(ctx, node, message.New(message.TEST), nil)
-		// A reply to any other request is as good, or a part of one.
-		return err == nil || t.LastReply(node).After(begin) || t.Moving(node)
+	answered := func() bool { // a reply to any other request is as good as the probe's, and so is a part of one
+		return t.LastReply(node).After(begin) || t.Moving(node)
 	}
-	if answers(relayInterval + 2*c.roundTrip) {
+	probing, cancel := context.WithTimeout(ctx, relayInterval+2*c.roundTrip)
+	defer cancel()
+	_, err := t.Call(probing, node, message.New(message.TEST), nil)
+	if err == nil || answered() {
 		return true
 	}
+	if probing.Err() == nil { // the probe was refused, not delayed
+		return false
+	}
+	return o.survivesChallenge(ctx, c, answered)
+}
 
-	// If other connections are filling a slow link, this one may be waiting for its turn. Replacing it would only add to the load.
-	linkIsBusy := t.timeOf(t.moved.Load()).After(begin)
-	return linkIsBusy && answers(maxProgressGap)
+// survivesChallenge decides about a relayed connection c whose probe is late. It may only be waiting for its turn on a slow link
+// that other connections fill, and replacing it would then send all its requests a second time. No timeout can tell, so it races
+// against a new connection, whose handshake has to cross the same link. If c loses, the new one takes its place.
+func (o *dialer) survivesChallenge(ctx context.Context, c *conn, answered func() bool) bool {
+	dialing, cancel := context.WithTimeout(ctx, maxProgressGap)
+	defer cancel()
+	challenger, err := seeds.First(dialing, o.link.t.chooseSeeds(), o.dialSeed)
+	if err != nil {
+		return answered()
+	}
+
+	if answered() {
+		_ = challenger.Close()
+		return true
+	}
+	o.adopt(ctx, c.queue, challenger)
+	return false
 }
 
 // recheckDirect dials the node's address until that works. The new connection then replaces the one whose queue is q.

@@ -25,10 +25,10 @@ const progressID = 0
 // that arrives at once. Only the connection's reader uses it.
 type progressReader struct {
 	c       *conn
-	inFrame bool  // bytes have been read since the last frame was complete
+	inFrame bool  // a part of the next frame has been read
 	since   int64 // the timestamp of the frame's first part, or of its last report; 0 until the frame is known to have parts
 
-	// firstReport sends a frame's first report without waiting for the second part, which may be long in coming. nil until needed.
+	// firstReport reports a frame's first part without waiting for the second, which may be long in coming. nil until needed.
 	firstReport *time.Timer
 }
 
@@ -40,12 +40,11 @@ func (r *progressReader) Read(p []byte) (int, error) {
 	return r.c.nc.Read(p)
 }
 
-// endFrame records that a frame is complete, or that no more will be read.
-func (r *progressReader) endFrame() {
-	if r.since != 0 && r.firstReport != nil {
-		r.firstReport.Stop()
-	}
-	r.inFrame = false
+// endFrame records that a frame is complete. buffered is the number of bytes that have been read beyond it. They count as a part
+// of the next frame, because a link that delivers in bursts may split no frame into more than two parts.
+func (r *progressReader) endFrame(buffered int) {
+	r.cancelFirstReport()
+	r.inFrame = buffered > 0
 	r.since = 0
 }
 
@@ -64,20 +63,14 @@ func (r *progressReader) notePart() {
 	}
 	if r.since == 0 {
 		r.since = now
-		if fromClient {
-			r.scheduleFirstReport()
-		}
+		r.scheduleFirstReport()
 	}
 	if time.Duration(now-r.since) < progressInterval {
 		return
 	}
 
 	r.since = now
-	if atClient {
-		c.noteMoved()
-	} else {
-		c.reportProgress()
-	}
+	c.reportProgress()
 }
 
 func (r *progressReader) scheduleFirstReport() {
@@ -88,8 +81,19 @@ func (r *progressReader) scheduleFirstReport() {
 	}
 }
 
-// reportProgress tells a client that a part of its frame has arrived.
+func (r *progressReader) cancelFirstReport() {
+	if r.since != 0 {
+		r.firstReport.Stop()
+	}
+}
+
+// reportProgress lets the client know that a part of a slow frame has arrived, whichever side has received it.
 func (c *conn) reportProgress() {
+	if c.t.cfg.Self == message.NoNode {
+		c.noteMoved()
+		return
+	}
+
 	report := frame{kind: kindAlive, src: c.t.cfg.Self, dst: message.NoNode, id: progressID}
 	_, _ = c.send(&report, message.New(message.ALIVE)) // if the queue is full, the client has other bytes to receive
 }
@@ -97,9 +101,7 @@ func (c *conn) reportProgress() {
 // noteMoved records that the bytes for which c.link was just heard show a slow frame's progress.
 func (c *conn) noteMoved() {
 	if c.dialedFor != nil {
-		now := c.link.heard.Load()
-		c.dialedFor.moved.Store(now)
-		c.t.moved.Store(now)
+		c.dialedFor.moved.Store(c.link.heard.Load())
 	}
 }
 

@@ -12,14 +12,21 @@ import (
 
 // slowPair returns a node and a connected client, between which a link carries bandwidth bytes a second.
 func slowPair(t *testing.T, bandwidth int) (node, client *Transport, nodeHost *memnet.Host) {
+	return pairBehind(t, memnet.Link{Bandwidth: bandwidth, Burst: 500}, echo)
+}
+
+type handler = func(context.Context, Peer, *message.Message, func(*message.Message))
+
+// pairBehind returns a node with the given handler, and a connected client behind a link.
+func pairBehind(t *testing.T, link memnet.Link, handle handler) (node, client *Transport, nodeHost *memnet.Host) {
 	n := memnet.New()
 	nodeHost = n.NewHost()
 	l, err := nodeHost.Listen(0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	node = start(t, Config{Self: 0, Cluster: testCluster, Listener: l, Handle: echo})
-	client = start(t, Config{Self: message.NoNode, Dial: n.NewHostBehind(memnet.Link{Bandwidth: bandwidth, Burst: 500}).Dial})
+	node = start(t, Config{Self: 0, Cluster: testCluster, Listener: l, Handle: handle})
+	client = start(t, Config{Self: message.NoNode, Dial: n.NewHostBehind(link).Dial})
 	client.SetPeers(map[message.NodeID]Peer{0: {Address: l.Addr().String()}})
 	mustCall(t, client, 0, request(1, "x"))
 	return node, client, nodeHost
@@ -52,6 +59,29 @@ func TestSlowFramesAreSignsOfLife(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TRANSPORT18. A port forward delivers several short frames at once, so no frame has more than two parts.
+func TestBurstsOfShortFramesShowProgress(t *testing.T) {
+	const requests, size = 100, 4000
+	for name, sizes := range map[string]struct{ request, reply int }{"writes": {size, 0}, "reads": {0, size}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				handle := func(_ context.Context, _ Peer, _ *message.Message, reply func(*message.Message)) {
+					reply(request(1, string(make([]byte, sizes.reply))))
+				}
+				_, client, _ := pairBehind(t, memnet.Link{Bandwidth: 125_000, Burst: 32 << 10}, handle)
+				for range requests {
+					client.Start(0, request(1, string(make([]byte, sizes.request))), nil, func(*message.Message, error) {})
+				}
+
+				time.Sleep(time.Second) // a third of the transfer
+				if !client.Moving(0) {
+					t.Error("Moving is false during the transfer, want true")
+				}
+			})
+		})
+	}
 }
 
 // The client's socket still accepts data, but that is no sign of life.

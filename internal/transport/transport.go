@@ -145,7 +145,6 @@ type Transport struct {
 	keys       atomic.Pointer[[]auth.Key] // the keys that this side can prove, besides those of the Guard
 
 	// Only a client uses these four.
-	moved       atomic.Int64             // the latest link.moved of any link
 	onlyCluster atomic.Uint64            // the only cluster that it connects to; 0 means any
 	seeds       atomic.Pointer[[]string] // see SetSeeds; nil if there are none
 	inside      atomic.Bool              // some node has been reached at its own address, rather than through a seed
