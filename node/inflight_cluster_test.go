@@ -35,3 +35,27 @@ func TestSnapshotOverLossyLinks(t *testing.T) {
 		}
 	})
 }
+
+// The company answers again just after the first attempt to freeze it has run out of time, as it can on lossy links.
+func TestSnapshotOutlastsBriefSilence(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		const silence = 5300 * time.Millisecond
+		h := testcluster.New(t, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		counts := fixture.NewCounters(ctx, t, h.Heap())
+		setFaults := func(v faults.View) {
+			for _, n := range h.Nodes {
+				n.SetFaults(v)
+			}
+		}
+
+		setFaults(faults.View{Hold: new(message.CompanyID(1))})
+		time.AfterFunc(silence, func() { setFaults(faults.View{}) })
+		s, err := h.Heap().Snap(ctx, "")
+		if err != nil {
+			t.Fatalf("Snap = %v, want a snapshot from the second attempt", err)
+		}
+		counts.Check(ctx, t, h.Heap(), s.ID)
+	})
+}

@@ -157,8 +157,10 @@ type consistentCut struct {
 	token     uint64             // identifies the cut in all requests about it
 	at        time.Time          // the instant
 	waited    time.Duration      // how long writes may have been blocked
+	delayed   bool               // the attempt has exceeded freezeTimeout, but every company has answered the freeze or its release
 
 	// Set by broadcastStep.
+	silent      []string            // the IDs of the companies that did not answer the latest step
 	unreachable []string            // the IDs of the companies that did not answer the freeze
 	inDoubt     []message.CompanyID // the companies that had prepared transactions at the latest step
 
@@ -181,6 +183,7 @@ func (sc SnapshotClient) cut(
 	cutStep, irregular uint64,
 	without ...message.CompanyID,
 ) (s consistentCut, err error) {
+	wasDelayed := false
 	for try := 1; ; try++ {
 		s, err = sc.tryCut(ctx, cutStep, irregular, without)
 		if err == nil {
@@ -195,9 +198,13 @@ func (sc SnapshotClient) cut(
 		if try == 1 && freezeRefused && sc.backend.SaveMapped(ctx, s.companies) {
 			continue
 		}
-		if try == maxCutAttempts || ctx.Err() != nil || !isRetryable(code) {
+
+		// A few lost messages in a row can use up freezeTimeout in a working cluster. A second delay is probably not chance.
+		worthRetrying := isRetryable(code) || (s.delayed && !wasDelayed)
+		if try == maxCutAttempts || ctx.Err() != nil || !worthRetrying {
 			return s, err
 		}
+		wasDelayed = wasDelayed || s.delayed
 		wait.Sleep(ctx, time.Duration(try)*retryBackoff)
 	}
 }
@@ -213,6 +220,7 @@ func (sc SnapshotClient) tryCut(
 	cutStep, irregular uint64,
 	without []message.CompanyID,
 ) (s consistentCut, err error) {
+	limit := time.Now().Add(freezeTimeout)
 	freeze, cancel := sc.freezeContext(ctx)
 	defer cancel()
 	defer func() { err = explainFreezeTimeout(ctx, err, sc.freezeSlack()) }()
@@ -266,8 +274,11 @@ func (sc SnapshotClient) tryCut(
 
 	s.waited = time.Since(begin)
 	if err != nil {
+		timedOut := freeze.Err() != nil && !time.Now().Before(limit) // not by the caller's shorter timeout
 		s.stopPolls()
-		sc.releaseFreeze(ctx, s)
+		silent := sc.releaseFreeze(ctx, s)
+		stillSilent := func(company string) bool { return slices.Contains(silent, company) }
+		s.delayed = timedOut && !slices.ContainsFunc(s.unreachable, stillSilent)
 	}
 	return s, err
 }
@@ -312,15 +323,16 @@ func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) err
 	return err
 }
 
-// releaseFreeze releases the freeze in all companies, even if ctx has ended.
-func (sc SnapshotClient) releaseFreeze(ctx context.Context, s consistentCut) {
+// releaseFreeze releases the freeze in all companies, even if ctx has ended. It returns the IDs of those that did not answer.
+func (sc SnapshotClient) releaseFreeze(ctx context.Context, s consistentCut) (silent []string) {
 	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), sc.backend, maxFreezeMS*time.Millisecond)
 	defer cancel()
 	_ = sc.broadcastStep(ctx, &s, message.SnapRelease, 0) // on failure, the cluster ends the freeze
+	return s.silent
 }
 
-// broadcastStep sends one step of SNAP to all companies in parallel, and updates s.inDoubt and s.unreachable. length is the
-// duration of a freeze, in milliseconds.
+// broadcastStep sends one step of SNAP to all companies in parallel, and updates the fields of s that describe the replies. length
+// is the duration of a freeze, in milliseconds.
 func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, step, length uint64) error {
 	companies := s.companies
 	errs := make([]error, len(companies))
@@ -348,12 +360,15 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 			s.inDoubt = append(s.inDoubt, companies[i].ID)
 		}
 	}
+
+	s.silent = nil
 	for i, err := range errs {
-		code := message.CodeOf(err)
-		noReply := code == message.Unavailable || code == message.Timeout
-		if step == message.SnapHold && noReply {
-			s.unreachable = append(s.unreachable, companies[i].ID.String())
+		if code := message.CodeOf(err); code == message.Unavailable || code == message.Timeout {
+			s.silent = append(s.silent, companies[i].ID.String())
 		}
+	}
+	if step == message.SnapHold {
+		s.unreachable = s.silent
 	}
 
 	// Report a permanent error in preference to a retryable one.
