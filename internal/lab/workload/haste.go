@@ -56,6 +56,9 @@ func (r *run) hurry(q *request, by caller, rng *rand.Rand) caller {
 	by.haste = drawHaste(rng)
 
 	overHTTP := by.heap == nil
+	if overHTTP && !by.cancels { // the node gets whole milliseconds, and its reply is judged by the same limit
+		by.limit = max(by.limit, time.Millisecond).Round(time.Millisecond)
+	}
 	if overHTTP && mayStayUnknown && rng.IntN(2) == 0 { // also cover HTTP requests without an idempotency key
 		by.key = ""
 		by.first = nil // nor do its attempts report their age
@@ -107,8 +110,7 @@ func (c caller) withTimeout(path string) string {
 	if strings.Contains(path, "?") {
 		separator = "&"
 	}
-	timeout := max(c.limit, time.Millisecond).Round(time.Millisecond)
-	return path + separator + "timeout=" + timeout.String()
+	return path + separator + "timeout=" + c.limit.String()
 }
 
 // countGivenUp counts an attempt that has failed because its client gave up.
