@@ -61,7 +61,11 @@ func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) erro
 // newArena answers NewArena. It creates an arena (the part of a parallel program's heap that one company stores) and opens it
 // for the program. index selects the company. With the flag Protected, the program's Unix user becomes the arena's owner, which
 // keeps other users out. job becomes Mapping.Job.
-func (g *programConn) newArena(ctx context.Context, h *client.Heap, index, flags, job uint64) (a ctlsock.Message, err error) {
+func (g *programConn) newArena(
+	ctx context.Context,
+	h *client.Heap,
+	index, flags, job uint64,
+) (a ctlsock.Message, err error) {
 	protect := flags&ctlsock.Protected != 0
 	sparse := flags&ctlsock.Sparse != 0
 
