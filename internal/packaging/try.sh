@@ -115,7 +115,8 @@ find /var/lib/dmalloc -mindepth 1 -delete
 
 echo "a node joins by the private node.conf of an earlier package, after an upgrade"
 mkfifo "$log/in"
-setpriv --reuid nobody --regid nogroup --clear-groups dmalloc up -q -n 3 -o json <"$log/in" >"$log/out" 2>"$log/up" &
+# The pipe is opened last, so the output files exist by the time that this script has opened its other end.
+setpriv --reuid nobody --regid nogroup --clear-groups dmalloc up -q -n 3 -o json >"$log/out" 2>"$log/up" <"$log/in" &
 started+=($!)
 exec 3>"$log/in"
 answer() { # what the shell says to a command
