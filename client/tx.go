@@ -526,7 +526,7 @@ func (tx *Tx) validateReadOnly(companies []message.CompanyID, all map[message.Co
 				a, err := tx.h.do(tx.ctx, c, tx.request(message.LOOK, c, all[c]))
 				if err == nil {
 					tx.h.steps.noteValidation(c, a)
-					now[i] = a.Index // grows whenever the checked data changes
+					now[i] = a.Index // reveals changes that the checks miss, such as a key that was added and removed
 					err = kv.RefusalOf(c, a)
 				}
 				errs[i] = err

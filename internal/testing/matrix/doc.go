@@ -1,5 +1,5 @@
 // Package matrix crosses every workload with every operation on a cluster. One run covers the cells of one operation: it starts a
-// real cluster in virtual time, runs all workloads together, performs the operation several times among ordinary faults, heals the
+// real cluster in virtual time, runs all workloads together, performs the operation once or more among ordinary faults, heals the
 // cluster, and checks the histories.
 //
 //	start ──▶ round ──▶ round … ──▶ heal ──▶ final reads ──▶ compare the replicas ──▶ check each workload

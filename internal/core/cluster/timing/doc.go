@@ -11,7 +11,8 @@
 //	    affect it while the others are alive.
 //	TIMING2  A follower's timeout is at least that of its leader, whose heartbeats slow down with its ticks.
 //	TIMING3  One slow sample has no lasting effect. A sync that is overdue extends the timeout only while it lasts.
-//	TIMING4  Followers wait for a leader whose disk alone is slow, but only for maxLoneSync. Then they replace it.
+//	TIMING4  Followers wait for a leader whose disk alone is slow, but only for maxLoneSync, or for syncsInARow times
+//	    their own usual sync time if that is longer. Then they replace it.
 //
 // Safety does not depend on this package. A follower tells its leader how long a lease may last (OWNER20).
 //
