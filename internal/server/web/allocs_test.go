@@ -48,7 +48,7 @@ func hotRequests(t testing.TB) []allocs.Operation {
 	}
 	return []allocs.Operation{
 		{Name: "get", MaxAllocs: 26, Do: request(http.MethodGet, "")},
-		{Name: "put", MaxAllocs: 32, Do: request(http.MethodPut, `"value"`)},
+		{Name: "put", MaxAllocs: 31, Do: request(http.MethodPut, `"value"`)},
 	}
 }
 

@@ -373,7 +373,7 @@ func putValue(c *web.Call) error {
 		return explainNoTable(err, c.Vars[0], byContent)
 	}
 	c.W.Header().Set("ETag", etag(row.Version))
-	return c.WriteJSON(status, row)
+	return c.WriteJSON(status, &row) // a pointer, because the row is on the heap already, and a value would be copied
 }
 
 // decodeRemove decodes a DELETE, whose only arguments are its conditional headers.
