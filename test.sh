@@ -9,4 +9,6 @@ select_go || exit 3
 # Under the limit of run.sh, compiling the integration tests would spend most of its time collecting garbage.
 GOMEMLIMIT=${GOMEMLIMIT:-2GiB} set_build_flags
 [[ ${1:--} != -* || " $*" == *" ./"* || " $*" == *" dmalloc/"* ]] || set -- ./... "$@"
-exec go test -vet=off "$@"
+# The timeout is only there to end a test that hangs. On a slow or busy machine, the integration tests need more than the
+# 10 minutes that go test allows a package by default.
+exec go test -vet=off -timeout=30m "$@"

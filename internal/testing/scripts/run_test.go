@@ -143,7 +143,7 @@ func TestTestScriptSharesTheBuild(t *testing.T) {
 		cmd.Env = run.Env
 		out, err := cmd.Output()
 		check(t, err)
-		if want = "go1.26.8 test -vet=off " + want + " []\n"; string(out) != want { // the brackets would show GOGC
+		if want = "go1.26.8 test -vet=off -timeout=30m " + want + " []\n"; string(out) != want { // the brackets would show GOGC
 			t.Errorf("./test.sh %s runs %q, want %q", args, out, want)
 		}
 		tested, err := os.ReadFile(filepath.Join(run.Dir, "test.flags"))
