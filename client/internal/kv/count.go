@@ -58,7 +58,7 @@ func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err e
 		// the client asks for their outcomes and tries again. In a large, busy range, that might never end.
 		//
 		// A ScanTotal returns no values, so its budget serves as a flag: any value but 0 makes the company reply with Conflict
-		// instead, and total then locks the range. A table in one company cannot be locked (see listOneCompany), so it keeps the
+		// instead, and total then locks the range. A table in one company is never locked (see listOneCompany), so it keeps the
 		// normal behavior.
 		q.budget = 1
 	}

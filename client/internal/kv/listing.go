@@ -98,8 +98,8 @@ func (st *Store) listCovered(ctx context.Context, s *Schema, r Range, o ListOpti
 	return page, err
 }
 
-// listOneCompany is ListRange for a table in a single company. It cannot lock the range, because a lock is a prepared transaction,
-// which needs a second company as its home (coordinator).
+// listOneCompany is ListRange for a table in a single company. It does not lock the range. A lock is a prepared transaction, whose
+// home (coordinator) must be another company, and the client chooses homes only among the table's companies.
 //
 // A single reply is atomic, however. If the page needs several replies and changes between them, listOneCompany reads again, and
 // shortens the page to what one reply has.
