@@ -316,17 +316,20 @@ func (h demoHeap) Transact(ctx context.Context, tx client.Transaction) (client.C
 	})
 }
 
-func (h demoHeap) MallocIn(ctx context.Context, c message.CompanyID, size uint64, name string) (a message.Allocation, err error) {
+func (h demoHeap) MallocIn(ctx context.Context, c message.CompanyID, size uint64, name string) (message.Allocation, error) {
+	if h.malloc == nil {
+		return h.Heap.MallocIn(ctx, c, size, name)
+	}
+
+	var a message.Allocation
 	send := func() (err error) {
 		a, err = h.Heap.MallocIn(ctx, c, size, name)
 		return err
 	}
-	if h.malloc != nil {
-		err = h.malloc(send)
-	} else {
-		err = send()
+	if err := h.malloc(send); err != nil {
+		return message.Allocation{}, err // do not read a, because a delayed send may still write it
 	}
-	return a, err
+	return a, nil
 }
 
 func TestDemoSettlesUnknownOutcomes(t *testing.T) {
