@@ -56,3 +56,18 @@ func TestShellLearnAtTheLimitOfReplicas(t *testing.T) {
 		})
 	})
 }
+
+// A held company changes only through the user's steps, so `node add` must not return while its effects are still arriving.
+func TestShellLearnAddsANodeToAHeldCompany(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 3, testcluster.Companies(1), testcluster.Learn)
+		l.do("lead 0 2; lead 1 0; m 100")
+
+		for _, id := range []string{"3", "4", "5"} {
+			l.expectEach([][]string{
+				{"raft hold; node add; raft", "n" + id + "    learner", "node " + id + " joins as a learner"},
+				{"raft release; sleep 10"},
+			})
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/lab/sysdump"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -54,6 +55,7 @@ type Heap interface {
 	Raise(ctx context.Context) (format int, err error)
 	SQL(ctx context.Context, query string) (message.Rows, error)
 	Log(ctx context.Context, company message.CompanyID, all bool, count int) ([]message.LogLine, error)
+	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
 	Stats(ctx context.Context) ([]message.NodeStats, error)
 	Picture(ctx context.Context) (client.Picture, error)
 	// WatchPicture calls show immediately and after every change, from one goroutine, until ctx ends.

@@ -10,6 +10,7 @@ import (
 	"dmalloc/client/control"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -104,8 +105,8 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 const directoryPoll = 20 * time.Millisecond
 
 // awaitHeldJoin does nothing unless a company is held (`raft hold`), so that the user steps through its Raft messages by hand.
-// If that company is to have a replica on every node, awaitHeldJoin waits until the directory lists the new node as an owner.
-// The user's next `raft step` then finds the leader's proposal to add the node, however quickly that command follows.
+// Such a company should change only through those steps. If it is to have a replica on every node, awaitHeldJoin therefore waits
+// until the join has gone as far as it can without them.
 func awaitHeldJoin(s *repl.Shell, c *repl.Call, id message.NodeID) {
 	company, held := s.Held()
 	ctx, cancel := c.RequestContext()
@@ -119,10 +120,31 @@ func awaitHeldJoin(s *repl.Shell, c *repl.Call, id message.NodeID) {
 			continue // this copy of the directory does not have the node yet
 		}
 		staysSpare := ring.CompanyFactor(d) < len(d.Present()) // there are more nodes than a company has owners
-		if staysSpare || slices.Contains(d.Company(company).OwnerNodes(), id) {
+		if staysSpare {
+			return
+		}
+
+		v, err := heap(s).RaftLogs(ctx, company, raftlog.View{})
+		if err != nil || joinAwaitsSteps(v, id) {
 			return
 		}
 	}
+}
+
+// joinAwaitsSteps reports whether a new node runs its replica of a held company, and the leader has done what it can to add it.
+func joinAwaitsSteps(v raftlog.View, id message.NodeID) bool {
+	isRunning := func(r raftlog.Replica) bool { return r.Node == id && r.Answered() }
+	if !slices.ContainsFunc(v.Replicas, isRunning) {
+		return false
+	}
+
+	leader := v.Leader()
+	if leader == nil {
+		return true
+	}
+	_, added := leader.Follower(id) // a leader that is the only voter commits its proposal without any step
+	needsSteps := leader.Last > leader.Commit
+	return added || needsSteps
 }
 
 // removeNode is `node remove`.
