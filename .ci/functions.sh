@@ -14,9 +14,6 @@ tested() {
 }
 
 # race_test ARGUMENT... is go test with the race detector. By default, each test binary sleeps for a second before it exits.
-#
-# In Go 1.26, all timers of a synctest bubble share one context of the race detector, which can crash if two threads fire them at once.
-# The tests of owner, member and integration fire enough timers for that, so they run on one thread.
 race_test() { GORACE=atexit_sleep_ms=0 go test -tags long -timeout 80m -race "$@"; }
 
 # lazy_gc runs a program that needs less processor time if it rarely collects garbage.

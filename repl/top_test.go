@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/charmbracelet/x/vt"
+	"charm.land/cvt"
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
 
@@ -23,7 +23,7 @@ type screenSession struct {
 	t      *testing.T
 	tty    *os.File
 	cmd    *exec.Cmd
-	screen *vt.SafeEmulator
+	screen *cvt.SafeEmulator
 	drawn  chan struct{} // something was; closed at the end
 	fresh  unix.Termios  // how the terminal was set before the program started
 }
@@ -44,7 +44,7 @@ func startOnScreen(t *testing.T, what string, env ...string) *screenSession {
 	defer slave.Close()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = slave, slave, slave
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	v := &screenSession{t: t, tty: terminal, cmd: cmd, screen: vt.NewSafeEmulator(80, 24), drawn: make(chan struct{}, 1)}
+	v := &screenSession{t: t, tty: terminal, cmd: cmd, screen: cvt.NewSafeEmulator(80, 24), drawn: make(chan struct{}, 1)}
 	v.resize(80, 24)
 	v.fresh = v.state()
 	if err := cmd.Start(); err != nil {

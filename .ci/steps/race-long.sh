@@ -1,3 +1,3 @@
 # Runs the long integration tests with the race detector.
 install_node_modules
-tested race_test -cpu 1 -run "$(long_tests internal/integration | exactly)" ./internal/integration
+tested race_test -run "$(long_tests internal/integration | exactly)" ./internal/integration

@@ -128,6 +128,7 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 	cmd.Flags().BoolP("help", "h", false, "show this help")
 	cmd.Flags().BoolP("version", "v", false, "print the version")
 	cmd.SetFlagErrorFunc(suggestFlag)
+	cmd.SetUsageFunc(withShortBoolFlags(cmd.UsageFunc()))
 	wrapNumberFlags(cmd) // so that numbers and durations are written as in the shell
 	return cmd
 }

@@ -40,6 +40,7 @@ func (g flagGroup) flags(cmd *cobra.Command) *pflag.FlagSet {
 // upHelp prints the common flags, then the description, and then the other groups.
 func upHelp(cmd *cobra.Command, _ []string) {
 	const pipedHelpWidth = 80 // the reader is probably a pager
+	shortenBoolFlags(cmd)
 	out := cmd.OutOrStdout()
 	width := cmp.Or(columns(os.Stdout), pipedHelpWidth)
 	fmt.Fprintf(out, "Usage:\n  %s\n  %s\n", cmd.UseLine(), cmd.Short)

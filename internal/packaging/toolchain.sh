@@ -3,16 +3,16 @@
 
 # github.com/cockroachdb/swiss, which Pebble imports, depends on the layout of the Go runtime's maps, and refuses to compile
 # with a Go that its authors have not checked. go.mod can demand a newer Go but not an older one, so the limit is here.
-supported_go='^go1\.(26|27)\.[0-9]+'
-supported_go_text="Go 1.26 or 1.27"
-fallback_go=go1.26.8
+supported_go='^go1\.27\.[0-9]+'
+supported_go_text="Go 1.27"
+fallback_go=go1.27.5
 
 say() { echo "${0##*/}: $*" >&2; }
 
 # go_setting GO NAME prints a setting of that go command. Outside the module, go.mod cannot make it switch toolchains.
 go_setting() { (cd / && "$1" env "$2"); }
 
-# installed_gos prints the go commands on PATH, including those named like go1.26.8, and those in ~/sdk.
+# installed_gos prints the go commands on PATH, including those named like go1.27.5, and those in ~/sdk.
 installed_gos() {
 	local IFS=: directory go
 	for directory in $PATH "${HOME:-}"/sdk/go1.*/bin; do

@@ -42,7 +42,7 @@ func CheckJSON(b []byte) error {
 		rest := bytes.TrimLeft(b[d.InputOffset():], " \t\r\n")
 		return ErrorAt(b, len(b)-len(rest), "invalid JSON: unexpected text after the value")
 	case errors.As(err, &syntax):
-		// Find the wrong byte. The offset follows it in Go 1.26, but follows the whole character or escape sequence in Go 1.27.
+		// Find the wrong byte. The offset follows the whole character or escape sequence that contains it.
 		at := min(max(int(syntax.Offset)-1, 0), len(b)-1)
 		if escape := firstInvalidEscape(b, at); escape >= 0 {
 			return ErrorAt(b, escape, `invalid JSON: invalid escape sequence; write a backslash as \\`)
@@ -67,7 +67,7 @@ func syntaxReason(b []byte, at int, err *json.SyntaxError) string {
 		return "comments are not allowed"
 	case (r == '}' || r == ']') && bytes.HasSuffix(bytes.TrimRight(b[:at], " \t\r\n"), []byte(",")):
 		return fmt.Sprintf("a comma before %c is not allowed", r)
-	case r >= utf8.RuneSelf: // Go 1.26 quotes only the first byte
+	case r >= utf8.RuneSelf:
 		return fmt.Sprintf("unexpected character %q", r)
 	}
 	return err.Error()

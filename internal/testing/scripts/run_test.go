@@ -57,7 +57,7 @@ func runSh(t *testing.T, gos map[string]string, env ...string) *exec.Cmd {
 
 func TestToolchainAndMessages(t *testing.T) {
 	type gos = map[string]string
-	current, newer := gos{"first": "go1.26.3"}, gos{"first": "go1.28.0"}
+	current, newer := gos{"first": "go1.27.3"}, gos{"first": "go1.28.0"}
 	for _, c := range []struct {
 		name  string
 		gos   gos
@@ -66,27 +66,27 @@ func TestToolchainAndMessages(t *testing.T) {
 		built string // the version that builds; empty if run.sh must fail
 		says  string // part of the standard error; empty if there must be none
 	}{
-		{name: "up to date", gos: current, built: "go1.26.3"},
-		{name: "1.27", gos: gos{"first": "go1.27.1"}, built: "go1.27.1"},
-		{name: "newer", gos: newer, env: "PACKAGES=1", built: "go1.26.8", says: "building with GOTOOLCHAIN=go1.26.8, because go1.28.0 is not supported"},
-		{name: "newer and up to date", gos: newer, built: "go1.26.8"},
-		{name: "much newer", gos: gos{"first": "go1.260.0"}, built: "go1.26.8"},
-		{name: "release candidate", gos: gos{"first": "go1.28rc1"}, built: "go1.26.8"},
-		{name: "development version", gos: gos{"first": "devel go1.29-abcdef"}, built: "go1.26.8"},
-		{name: "older", gos: gos{"first": "go1.24.4"}, built: "go1.26.8"},
+		{name: "up to date", gos: current, built: "go1.27.3"},
+		{name: "previous release", gos: gos{"first": "go1.26.8"}, built: "go1.27.5"},
+		{name: "newer", gos: newer, env: "PACKAGES=1", built: "go1.27.5", says: "building with GOTOOLCHAIN=go1.27.5, because go1.28.0 is not supported"},
+		{name: "newer and up to date", gos: newer, built: "go1.27.5"},
+		{name: "much newer", gos: gos{"first": "go1.270.0"}, built: "go1.27.5"},
+		{name: "release candidate", gos: gos{"first": "go1.28rc1"}, built: "go1.27.5"},
+		{name: "development version", gos: gos{"first": "devel go1.29-abcdef"}, built: "go1.27.5"},
+		{name: "older", gos: gos{"first": "go1.24.4"}, built: "go1.27.5"},
 		{name: "too old to download", gos: gos{"first": "go1.19.8"}, says: "cannot download another"},
-		{name: "download fails", gos: newer, env: "OFFLINE=1", says: "the download of go1.26.8 failed"},
+		{name: "download fails", gos: newer, env: "OFFLINE=1", says: "the download of go1.27.5 failed"},
 		{name: "another on PATH", gos: gos{"first": "go1.28.0", "second": "go1.27.2"}, env: "GOTOOLCHAIN=local", built: "go1.27.2"},
-		{name: "another in sdk", gos: gos{"first": "go1.28.0", "sdk/go1.26.1": "go1.26.1"}, env: "OFFLINE=1", built: "go1.26.1"},
+		{name: "another in sdk", gos: gos{"first": "go1.28.0", "sdk/go1.27.1": "go1.27.1"}, env: "OFFLINE=1", built: "go1.27.1"},
 		{name: "downloads forbidden", gos: newer, env: "GOTOOLCHAIN=local", says: "GOTOOLCHAIN=local forbids"},
 		{name: "downloads forbidden by go env -w", gos: newer, goenv: "GOTOOLCHAIN=path\n", says: "GOTOOLCHAIN=path forbids"},
-		{name: "environment overrides go env -w", gos: newer, env: "GOTOOLCHAIN=auto", goenv: "GOTOOLCHAIN=local\n", built: "go1.26.8"},
+		{name: "environment overrides go env -w", gos: newer, env: "GOTOOLCHAIN=auto", goenv: "GOTOOLCHAIN=local\n", built: "go1.27.5"},
 		{name: "supported choice", gos: newer, env: "GOTOOLCHAIN=go1.27.0", built: "go1.27.0"},
-		{name: "unsupported choice", gos: current, env: "GOTOOLCHAIN=go1.28.0", built: "go1.28.0", says: "warning: dmalloc needs Go 1.26 or 1.27"},
+		{name: "unsupported choice", gos: current, env: "GOTOOLCHAIN=go1.28.0", built: "go1.28.0", says: "warning: dmalloc needs Go 1.27,"},
 		{name: "unavailable choice", gos: current, env: "GOTOOLCHAIN=go1.27.0 OFFLINE=1", says: "correct GOTOOLCHAIN"},
 		{name: "not installed", says: "Go is not installed"},
 		{name: "compile error", gos: current, env: "PACKAGES=3 BROKEN=1", says: "# example.com/p0\np.go:1:1: syntax error\nrun.sh: the build failed\n"},
-		{name: "progress", gos: current, env: "PACKAGES=400", built: "go1.26.3", says: "run.sh: building with go1.26.3\n" +
+		{name: "progress", gos: current, env: "PACKAGES=400", built: "go1.27.3", says: "run.sh: building with go1.27.3\n" +
 			"run.sh: compiling package 100 of 400\nrun.sh: compiling package 200 of 400\nrun.sh: compiling package 300 of 400\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -112,15 +112,15 @@ func TestToolchainAndMessages(t *testing.T) {
 }
 
 func TestProgressOnTerminal(t *testing.T) {
-	cmd := runSh(t, map[string]string{"first": "go1.26.3"}, "PACKAGES=2", "TERM=xterm")
+	cmd := runSh(t, map[string]string{"first": "go1.27.3"}, "PACKAGES=2", "TERM=xterm")
 	terminal, err := pty.Start(cmd)
 	check(t, err)
 	defer terminal.Close()
 	out, _ := io.ReadAll(terminal) // Linux reports the end as an error
 	check(t, cmd.Wait())
 	const erase = "\r\x1b[K"
-	want := "run.sh: building with go1.26.3\r\n" + erase + "run.sh: compiling package 1 of 2" + erase + "run.sh: compiling package 2 of 2" + erase +
-		"go1.26.3 up -n 5 []\r\n"
+	want := "run.sh: building with go1.27.3\r\n" + erase + "run.sh: compiling package 1 of 2" + erase + "run.sh: compiling package 2 of 2" + erase +
+		"go1.27.3 up -n 5 []\r\n"
 	if string(out) != want {
 		t.Errorf("got  %q\nwant %q", out, want)
 	}
@@ -143,7 +143,7 @@ func TestTestScriptSharesTheBuild(t *testing.T) {
 		cmd.Env = run.Env
 		out, err := cmd.Output()
 		check(t, err)
-		if want = "go1.26.8 test -vet=off -timeout=30m " + want + " []\n"; string(out) != want { // the brackets would show GOGC
+		if want = "go1.27.5 test -vet=off -timeout=30m " + want + " []\n"; string(out) != want { // the brackets would show GOGC
 			t.Errorf("./test.sh %s runs %q, want %q", args, out, want)
 		}
 		tested, err := os.ReadFile(filepath.Join(run.Dir, "test.flags"))
