@@ -3,6 +3,7 @@ package dotgen
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"regexp"
 	"slices"
@@ -26,9 +27,7 @@ func typed(nodes int, sizes ...int) Heap {
 	}
 	h := Heap{State: cluster(nodes, nil)}
 	h.Maps = filled(&h.State, 0)
-	for id, m := range mapsOf(all) {
-		h.Maps[id] = m
-	}
+	maps.Copy(h.Maps, mapsOf(all))
 	return h
 }
 

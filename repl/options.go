@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -111,10 +112,8 @@ func (o Options) WithDefaults() (Options, error) {
 
 // OneOf returns an error unless value is in allowed. name is the subject of the error.
 func OneOf(name, value string, allowed []string) error {
-	for _, a := range allowed {
-		if a == value {
-			return nil
-		}
+	if slices.Contains(allowed, value) {
+		return nil
 	}
 	return message.Errorf(message.InvalidArgument, "%s cannot be %s: expected one of %s", name, message.Quote(value), strings.Join(allowed, ", "))
 }

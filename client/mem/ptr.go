@@ -38,8 +38,8 @@ func findPointer(t reflect.Type) reflect.Type {
 	case k == reflect.Array:
 		return findPointer(t.Elem())
 	case k == reflect.Struct:
-		for i := range t.NumField() {
-			if bad := findPointer(t.Field(i).Type); bad != nil {
+		for field := range t.Fields() {
+			if bad := findPointer(field.Type); bad != nil {
 				return bad
 			}
 		}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sort"
 	"time"
 
 	"dmalloc/client/internal/rpc"
@@ -104,7 +103,7 @@ func (rc RegisterClient) RegisterPlace(ctx context.Context, address uint64) (Pla
 		for j, m := range g {
 			nodes[j] = m.Node
 		}
-		sort.Slice(nodes, func(a, b int) bool { return nodes[a] < nodes[b] })
+		slices.Sort(nodes)
 		if i == 0 { // a second group exists only while the registers move
 			out.Nodes = nodes
 		} else {

@@ -109,8 +109,8 @@ func searchForRefs(t reflect.Type, seen map[reflect.Type]bool) bool {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		return searchForRefs(t.Elem(), seen)
 	case reflect.Struct:
-		for i := range t.NumField() {
-			if t.Field(i).IsExported() && searchForRefs(t.Field(i).Type, seen) {
+		for field := range t.Fields() {
+			if field.IsExported() && searchForRefs(field.Type, seen) {
 				return true
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -82,10 +83,8 @@ func TestDetector(t *testing.T) {
 		t.Helper()
 		for end := time.Now().Add(60 * time.Second); ; time.Sleep(50 * time.Millisecond) {
 			have := state(id)
-			for _, w := range want {
-				if have == w {
-					return
-				}
+			if slices.Contains(want, have) {
+				return
 			}
 			if time.Now().After(end) {
 				t.Fatalf("node %d is %q to the detector; want %v", id, have, want)

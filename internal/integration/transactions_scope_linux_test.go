@@ -203,8 +203,8 @@ func (f *scopeFixture) call(ctx context.Context, name string) (err error) {
 			arg = reflect.ValueOf(usual[at])
 		} else if typ.Kind() == reflect.Func {
 			arg = reflect.MakeFunc(typ, func([]reflect.Value) (out []reflect.Value) {
-				for i := range typ.NumOut() {
-					out = append(out, reflect.Zero(typ.Out(i)))
+				for result := range typ.Outs() {
+					out = append(out, reflect.Zero(result))
 				}
 				return out
 			})

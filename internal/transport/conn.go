@@ -185,8 +185,7 @@ func (c *conn) read() error {
 
 // readFailed counts a malformed frame, and returns the reason for closing the connection.
 func (c *conn) readFailed(err error) error {
-	var bad *FrameError
-	if errors.As(err, &bad) {
+	if _, ok := errors.AsType[*FrameError](err); ok {
 		c.t.count(malformedFrames)
 	}
 	if errors.Is(err, io.EOF) {

@@ -80,8 +80,7 @@ func TestFrameRefusals(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := readFrame(bufio.NewReader(bytes.NewReader(c.b)), classMessage.maxFrameSize(), false)
-			var bad *FrameError
-			if !errors.As(err, &bad) {
+			if _, ok := errors.AsType[*FrameError](err); !ok {
 				t.Fatalf("got %v, want a FrameError", err)
 			}
 		})

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"maps"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -308,9 +309,7 @@ func (t *Transport) SetDown(down map[message.NodeID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.down = make(map[message.NodeID]bool, len(down))
-	for n, isDown := range down {
-		t.down[n] = isDown
-	}
+	maps.Copy(t.down, down)
 	t.reroute()
 }
 

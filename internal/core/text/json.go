@@ -112,8 +112,7 @@ func UnmarshalJSON(b []byte, v any) error {
 	}
 
 	err = json.Unmarshal(b, v)
-	var wrong *json.UnmarshalTypeError
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		subject := "the value"
 		if wrong.Field != "" {
 			subject = message.Quote(wrong.Field)

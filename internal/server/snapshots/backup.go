@@ -172,12 +172,10 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 // cause reduces an error of the file system to its reason, without paths or operations. The text is then the same on all nodes
 // and at every attempt.
 func cause(err error) error {
-	var errno syscall.Errno
-	if errors.As(err, &errno) {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return errno
 	}
-	var full reserveError
-	if errors.As(err, &full) {
+	if full, ok := errors.AsType[reserveError](err); ok {
 		return full
 	}
 	return err

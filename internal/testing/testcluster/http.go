@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -72,9 +73,7 @@ func (a *API) send(w *httptest.ResponseRecorder, id message.NodeID, request stri
 		return err
 	}
 	defer response.Body.Close()
-	for name, values := range response.Header {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), response.Header)
 	w.WriteHeader(response.StatusCode)
 	_, err = io.Copy(w.Body, response.Body)
 	return err

@@ -12,8 +12,7 @@ import (
 // running instance, so that Node needs no accessor that only tests would call.
 func Private[T any](n *node.Node) T {
 	v := reflect.ValueOf(n).Elem()
-	for i := range v.NumField() {
-		f := v.Field(i)
+	for _, f := range v.Fields() {
 		if f.Type() == reflect.TypeFor[T]() {
 			return *(*T)(f.Addr().UnsafePointer())
 		}

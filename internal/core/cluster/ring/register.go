@@ -85,10 +85,8 @@ func ShardWithoutQuorum(
 // HasReplica reports whether m is a replica of the shard in any group.
 func (p *Placement) HasReplica(shard int, m message.Member) bool {
 	for _, g := range p.groups[shard] {
-		for _, have := range g {
-			if have == m {
-				return true
-			}
+		if slices.Contains(g, m) {
+			return true
 		}
 	}
 	return false

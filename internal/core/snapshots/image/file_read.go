@@ -65,8 +65,7 @@ func NewFileReader(r io.Reader) (*FileReader, error) {
 
 // unreadable converts an error of the underlying reader to a *message.Error, unless it is one.
 func unreadable(err error) error {
-	var m *message.Error
-	if errors.As(err, &m) {
+	if _, ok := errors.AsType[*message.Error](err); ok {
 		return err
 	}
 	return message.Errorf(message.InvalidArgument, "cannot read the snapshot file: %v", err)

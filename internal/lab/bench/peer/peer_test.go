@@ -43,8 +43,7 @@ func limit(t *testing.T) context.Context {
 func started(t *testing.T, ctx context.Context, name, dir string) *Server {
 	t.Helper()
 	s, err := Start(ctx, name, Config{Dir: dir, Replicas: 3, Program: os.Args[0], RawArgs: []string{"raw-node"}, Raft: Raft{30, 10, 2}})
-	var m *Missing
-	if errors.As(err, &m) {
+	if _, ok := errors.AsType[*Missing](err); ok {
 		t.Skip(err)
 	}
 	if err != nil {

@@ -4,6 +4,7 @@ package owner
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -35,9 +36,7 @@ func TestAlteredFilesAreNeverServed(t *testing.T) {
 					}
 					what := fmt.Sprintf("%s of %s of the %s node", alter.name, path, image.name)
 					altered := tree{}
-					for p, b := range image.tree {
-						altered[p] = b
-					}
+					maps.Copy(altered, image.tree)
 					altered[path] = changed
 					tried++
 					count[fileKind(path)]++

@@ -95,8 +95,7 @@ func (s *diskGuard) commit(dirs ...string) error {
 	err := s.journal.Commit(dirs...)
 	if err != nil {
 		path := filepath.Join(s.dir, journalFile)
-		var pathErr *fs.PathError
-		if errors.As(err, &pathErr) {
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 			path = pathErr.Path
 		}
 		s.onFailure("sync", path, err)

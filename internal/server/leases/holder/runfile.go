@@ -9,7 +9,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"sort"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -171,7 +171,7 @@ func listRunFiles(dir string, before uint64) (sessions []uint64) {
 			sessions = append(sessions, s)
 		}
 	}
-	sort.Slice(sessions, func(i, j int) bool { return sessions[i] < sessions[j] })
+	slices.Sort(sessions)
 	return sessions
 }
 

@@ -141,12 +141,10 @@ func (s *salvager) warn(format string, args ...any) {
 
 // describe returns what is wrong with a file, without the advice that is meant for a node that fails to start.
 func describe(err error) string {
-	var log *tanlog.DamageError
-	if errors.As(err, &log) {
+	if log, ok := errors.AsType[*tanlog.DamageError](err); ok {
 		return fmt.Sprintf("%s, at offset %d: %s", log.File, log.Offset, log.Why)
 	}
-	var registers *disk.DamageError
-	if errors.As(err, &registers) {
+	if registers, ok := errors.AsType[*disk.DamageError](err); ok {
 		return fmt.Sprintf("%s, at offset %d: %s", registers.File, registers.Offset, registers.Why)
 	}
 	return err.Error()

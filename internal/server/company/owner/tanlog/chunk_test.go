@@ -99,8 +99,7 @@ func TestAlteredFiles(t *testing.T) {
 		at := rapid.IntRange(0, len(file)-1).Draw(t, "at")
 		file[at] ^= rapid.ByteRange(1, 255).Draw(t, "mask")
 		_, tail, err := scanBytes(file)
-		var f *corruption
-		if !errors.As(err, &f) {
+		if _, ok := errors.AsType[*corruption](err); !ok {
 			t.Fatalf("byte %d of %d: %+v, %v", at, len(file), tail, err)
 		}
 	})

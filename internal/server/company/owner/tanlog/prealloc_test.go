@@ -138,8 +138,7 @@ func TestDamageInPreallocatedLog(t *testing.T) {
 		if what == "room" && err == nil && n == len(ends) && tail.end == int64(len(file)) && onlyAtSectorEdges(image, len(file)) {
 			return // a torn write can leave the same bytes, and every record is kept
 		}
-		var f *corruption
-		if !errors.As(err, &f) {
+		if _, ok := errors.AsType[*corruption](err); !ok {
 			t.Fatalf("%s altered in a file of %d bytes: %+v, %v", what, len(file), tail, err)
 		}
 	})
