@@ -6,7 +6,10 @@ package message
 const (
 	// OldestFormat and LatestFormat are the range of formats that this program opens. New clusters get LatestFormat.
 	OldestFormat = 3
-	LatestFormat = 9
+	LatestFormat = 10
+	// PreviousFormat is the format of the previous release, and the oldest in which a cluster serves requests. A cluster has it only
+	// during a rolling upgrade. Older formats occur only in stored data.
+	PreviousFormat = 9
 	// DetourFormat is the first format in which every node serves detour configurations. Those are register configurations that
 	// omit the members that are down, for older clients that could otherwise reach no quorum (docs/design/registers.md).
 	DetourFormat = 9
@@ -14,8 +17,8 @@ const (
 
 // The first data format that has each feature or rule. Code compares a format with these names, never with a number.
 //
-// Formats up to 8 are released, so their rows cannot change, and they get no new ones. A new logged operation, or any other change to
-// how log entries are applied, gets a row with format 9.
+// Formats up to 9 are released, so their rows cannot change, and they get no new ones. A new logged operation, or any other change to
+// how log entries are applied, gets a row with format 10.
 const (
 	RunsFormat = 4 // preallocated runs of small blocks
 

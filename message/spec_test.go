@@ -66,7 +66,7 @@ func TestEveryOperationHasASpec(t *testing.T) {
 // A released binary cannot apply an operation that was added later. Such an operation must therefore name a newer format, or a
 // cluster could log it while an owner still runs that binary.
 func TestNewLoggedOperationsNameTheirFormat(t *testing.T) {
-	const lastReleased = 8
+	const lastReleased = 9
 	released := map[int][]Op{ // by Spec.Format
 		3: {MALLOC, FREE, WRITE, CAS, ADD, RESERVE, COMMIT, CONFIRM, ABORT, OUTCOME, DROP, FINISH, NAME, TABLEADD, TABLEDROP,
 			LEASE, RELEASE, EXPIRE, RUN, CLAIM, SETTLE, KEEP, FORGET, RESTORE, SCHEDULE, REGKEY, REGCHANGE, REGDONE, JOBADD,
