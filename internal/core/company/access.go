@@ -95,7 +95,7 @@ func (c *Company) checkLeasable(a message.Addr) *Result {
 
 // checkAccessOnApply is CheckAccess for a log entry. Entries of older formats do not record the caller, so their leader checks it.
 func (c *Company) checkAccessOnApply(e *entry, m *message.Message) *Result {
-	if e.format < message.CallerFormat {
+	if !e.rules.accessOnApply {
 		return nil
 	}
 	return c.CheckAccess(m)

@@ -103,10 +103,10 @@ type entry struct {
 	index   uint64
 	node    message.NodeID // the node that proposed the entry, which log lines show as the actor
 	message int            // index in the batch of the message that is being applied
-	// format is the cluster's data format, which selects the rules for this entry. It is 6 or higher, or 0 for any older format.
-	// Just after an upgrade, a new leader that has not learned of it yet can still log entries with 0.
-	format int
-	now    uint64 // the leader's wall clock in Unix milliseconds; 0 if the entry has no time stamp
+	// rules are those of the format that the entry records. They can be older than those of the entry before: just after an
+	// upgrade, a new leader that has not learned of it yet still records the old format.
+	rules *rules
+	now   uint64 // the leader's wall clock in Unix milliseconds; 0 if the entry has no time stamp
 	*Applied
 }
 
@@ -229,10 +229,9 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	c.index = index
 	c.pages.SetIndex(index)
 	c.clock += min(b.Elapsed, maxElapsed)
-	// When a stored reply is evicted, newer formats record that, so that a late retry is refused instead of applied again. Format
-	// 7 does so for requests that state their Attempt, and format 8 can do so for the others too, by client ID.
-	c.clients.format7 = c.clients.format7 || b.Format >= message.AttemptFormat
-	c.clients.byClient = b.Format >= message.ClientTombstonesFormat
+	rules := rulesOf(b.Format)
+	c.clients.keepsHistory = c.clients.keepsHistory || rules.retryHistory
+	c.clients.byClient = rules.clientTombstones
 	weight := max(b.Weight, 1)
 	c.clients.setWeight(weight)
 	c.clients.expire(c.clock)
@@ -246,7 +245,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 		a.FreezeChanged = true
 	}
 
-	e := &entry{index: index, node: b.Node, format: b.Format, now: b.Now, Applied: a}
+	e := &entry{index: index, node: b.Node, rules: rules, now: b.Now, Applied: a}
 	for i, m := range b.Messages {
 		e.message = i
 		c.applyOnce(e, m, &a.Results[i])
@@ -289,7 +288,7 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 
 	// Having no stored reply does not prove that the request is new: the reply may have been evicted, or lost in a recovery.
 	mayBeDuplicate := c.clients.mayHaveEvicted(m, c.clock) ||
-		(e.format >= message.LostPrepareFormat && c.clients.evicted.MayHaveLostPrepare(m, c.clock))
+		(e.rules.lostPrepares && c.clients.evicted.MayHaveLostPrepare(m, c.clock))
 	if mayBeDuplicate {
 		*r = Result{Code: message.TooOld, Index: e.index, Text: evicted.Refusal}
 		return
@@ -333,7 +332,7 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		// All checks have passed. First raise the counter of key versions, so that a table that is dropped and created again does
 		// not repeat its versions. In the log, m.Epoch is Directory.VersionFloor, an upper bound on the versions of dropped
 		// tables. A floor below the entry's index needs no action, because a new version is at least that index.
-		if e.format >= message.VersionFloorFormat && m.Epoch >= e.index {
+		if e.rules.versionFloor && m.Epoch >= e.index {
 			c.tables.newest = max(c.tables.newest, m.Epoch)
 		}
 		*r = apply(c, e, m)
@@ -353,7 +352,7 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 // isDeferrable reports whether m is a transaction that a full company refuses with Busy, so that it can be retried later.
 func isDeferrable(e *entry, m *message.Message) bool {
 	isTxn := m.Op == message.CHANGE || m.Op == message.PREPARE
-	return isTxn && m.Flags&message.Deferrable != 0 && e.format >= message.PackedTablesFormat
+	return isTxn && m.Flags&message.Deferrable != 0 && e.rules.deferrableChanges
 }
 
 // term applies TERM, with which node m.Final announces that it leads in m.Term. The company keeps the highest term, so that it can

@@ -153,7 +153,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	if table := x.Key[:message.TableID]; !bytes.Equal(table, p.table) {
 		// A CheckKey without a version passes only if the key is absent.
 		p.items[0] = message.Item{Kind: message.CheckKey, Key: slots.MarkerKey(string(table))}
-		p.open = c.validateItems(e.format, m, p.items[:1]) == nil
+		p.open = c.validateItems(e.rules, m, p.items[:1]) == nil
 		p.table = table
 	}
 
@@ -174,7 +174,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 		return skipped
 	}
 	c.resolveExisting(e, items)
-	if c.validateItems(e.format, m, items) != nil {
+	if c.validateItems(e.rules, m, items) != nil {
 		return skipped
 	}
 

@@ -45,7 +45,7 @@ func (c *Company) usage() *usage {
 
 // chargeWork adds the work of a request to its entry, or refuses the request: BUDGET1.
 func (c *Company) chargeWork(e *entry, items []message.Item) *Result {
-	if e.format < message.BudgetFormat {
+	if !e.rules.workBudget {
 		return nil
 	}
 	work, refused := c.checkBudget(e, items)
@@ -58,7 +58,7 @@ func (c *Company) checkBudget(e *entry, items []message.Item) (uint64, *Result) 
 	work := c.workOf(items)
 
 	base := uint64(baseRequestWork)
-	if e.format >= message.LargeTransactionsFormat {
+	if e.rules.largeWork {
 		base = largeRequestWork
 	}
 	wholeCompany := c.used + keyWork*uint64(c.tables.keys.Len()) // the work of checking all bytes and keys
@@ -105,7 +105,7 @@ func (c *Company) admit(e *entry, m *message.Message, items []message.Item) *Res
 	if refused := c.chargeWork(e, items); refused != nil {
 		return refused
 	}
-	return c.validateItems(e.format, m, items)
+	return c.validateItems(e.rules, m, items)
 }
 
 // limitReport returns as much of the report of an edit as its entry may keep: BUDGET2. The report is the part of the reply that tells
@@ -116,7 +116,7 @@ func (c *Company) limitReport(e *entry, report []byte) []byte {
 	switch {
 	case e.NoWaiter:
 		return nil
-	case e.format < message.BudgetFormat && u.reports >= maxEntryReports:
+	case !e.rules.wholeReports && u.reports >= maxEntryReports:
 		return document.ShortReport(report)
 	}
 	u.reports += len(report)

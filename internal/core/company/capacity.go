@@ -45,18 +45,18 @@ func (c *Company) fits(e *entry, size uint64) bool {
 	if c.tables.keyBytes == 0 { // there are no keys
 		return true
 	}
-	return !c.overCapacity(e.format) && c.space.Opens(block.Footprint(size)) <= c.leftByKeys(e.format)/message.PageSize
+	return !c.overCapacity(e.rules) && c.space.Opens(block.Footprint(size)) <= c.leftByKeys(e.rules)/message.PageSize
 }
 
 // largestAllocation returns the largest size for which a MALLOC would succeed now. Every smaller size would succeed, too.
-func (c *Company) largestAllocation(format int) uint64 {
-	if c.overCapacity(format) {
+func (c *Company) largestAllocation(rules *rules) uint64 {
+	if c.overCapacity(rules) {
 		return 0
 	}
 
 	// The size is limited by the unused capacity, by the largest free range, and by the pages that may still come into use.
 	size := min(c.bytesLeft(), c.space.Largest())
-	newPages := min(c.pagesLeft(), c.leftByKeys(format)&^pageMask) // in bytes
+	newPages := min(c.pagesLeft(), c.leftByKeys(rules)&^pageMask) // in bytes
 	if newPages == 0 {
 		// The allocation must fit into a gap in the pages that are already in use. Between is the largest such gap.
 		return min(size, c.space.Between()) &^ (message.Alignment - 1)
@@ -67,11 +67,15 @@ func (c *Company) largestAllocation(format int) uint64 {
 	return size &^ (message.Alignment - 1)
 }
 
-// ClampCapacity is the capacity that CAPACITY would set now, in a cluster of the given format: at most the window, and at least the
-// pages in use. Values may occupy pages beyond the present capacity (the reserve, KEYS3), but those do not raise it.
+// ClampCapacity is the capacity that CAPACITY would set now: at most the window, and at least the pages in use. Values may occupy
+// pages beyond the present capacity (the reserve, KEYS3), but those do not raise it.
 func (c *Company) ClampCapacity(to uint64, format int) uint64 {
+	return c.clampCapacity(rulesOf(format), to)
+}
+
+func (c *Company) clampCapacity(rules *rules, to uint64) uint64 {
 	minPages := c.pageBytes()
-	if format >= message.KeyCostsFormat {
+	if rules.capacityExcludesReserve {
 		minPages = min(minPages, c.pageBudget())
 	}
 	return max(min(to, c.cfg.windowSize()), minPages)
@@ -79,7 +83,7 @@ func (c *Company) ClampCapacity(to uint64, format int) uint64 {
 
 // capacity applies CAPACITY. Allocations stay, so the capacity never drops below their pages. Value is the new capacity.
 func (c *Company) capacity(e *entry, m *message.Message) Result {
-	to := c.ClampCapacity(m.Value, e.format)
+	to := c.clampCapacity(e.rules, m.Value)
 	if to != c.cfg.Capacity {
 		c.cfg.Capacity = to
 		c.log(e, m, 0, to)

@@ -164,7 +164,7 @@ func (c *Company) look(m *message.Message) *message.Message {
 	if a := c.redirectRead(m, items); a != nil {
 		return a
 	}
-	if refused := c.validateItems(message.LatestFormat, m, items); refused != nil { // a read has no entry to state a format
+	if refused := c.validateItems(latestRules, m, items); refused != nil {
 		refused.Index = c.index
 		return refused.Answer(m)
 	}
@@ -190,7 +190,7 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 }
 
 // validateItems refuses a transaction unless all of its items can be applied now: CHANGE1.
-func (c *Company) validateItems(format int, m *message.Message, items []message.Item) *Result {
+func (c *Company) validateItems(rules *rules, m *message.Message, items []message.Item) *Result {
 	var blocks []int // the indexes of the items so far that allocate or free, sorted by address; they do not overlap
 	for i := range items {
 		x := &items[i]
@@ -202,7 +202,7 @@ func (c *Company) validateItems(format int, m *message.Message, items []message.
 			return wrong("the transaction allocates or frees %s at %s, and item %d is about bytes there",
 				message.SizeText(items[overlap].Size), items[overlap].Address, i+1)
 		case overlap < 0:
-			if refused := c.validateItem(format, m, i, x); refused != nil {
+			if refused := c.validateItem(rules, m, i, x); refused != nil {
 				return refused
 			}
 		}
@@ -239,13 +239,13 @@ func writesNewBlock(b, x *message.Item) bool {
 }
 
 // validateItem validates x, which is item i of a transaction. An item without a length refers to keys, and any other to bytes.
-func (c *Company) validateItem(format int, m *message.Message, i int, x *message.Item) *Result {
+func (c *Company) validateItem(rules *rules, m *message.Message, i int, x *message.Item) *Result {
 	n := x.Length()
 	if n == 0 {
 		return c.validateKeyItem(m, i, x)
 	}
 	if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
-		return c.validateBlock(format, m, x)
+		return c.validateBlock(rules, m, x)
 	}
 
 	// Check the access as if it were a READ or WRITE of its own.
@@ -371,7 +371,7 @@ func strongerAcks(a, b message.Acks) message.Acks {
 // A client needs a new block's address before it commits. So it first reserves the block with RESERVE, under a separate
 // transaction ID, x.Of, whose home is this company. TakeBlock turns that reservation into an allocation. If it never comes, the
 // reservation is reclaimed.
-func (c *Company) validateBlock(format int, m *message.Message, x *message.Item) *Result {
+func (c *Company) validateBlock(rules *rules, m *message.Message, x *message.Item) *Result {
 	r, ok := c.recordContaining(x.Address)
 	exists := ok && c.addr(r.at) == x.Address && r.size == x.Size
 	if x.Kind == message.TakeBlock && (!exists || r.state != message.Reserved || c.linkAt(r.at).txn != x.Of) {
@@ -382,7 +382,7 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 	// A FreeBlock may name a block that was preallocated for a node (run.go). Such a block exists for clients only while it is open
 	// (live), which means that the node may have handed it out. Of the marks, only unconfirmed is not one of a run.
 	inRun := r.mark != noMark && r.mark != unconfirmed
-	freesRunBlock := x.Kind == message.FreeBlock && inRun && format >= message.RunTransactionsFormat
+	freesRunBlock := x.Kind == message.FreeBlock && inRun && rules.freeRunBlocks
 	if !exists || (freesRunBlock && !r.live()) {
 		refused := c.nothingAt(m.Op, x.Address)
 		return &refused
@@ -394,7 +394,7 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 		return refused
 	}
 
-	if m.Op == message.PREPARE && x.Size > maxPreparedBlock && format < message.LargeTransactionsFormat {
+	if m.Op == message.PREPARE && x.Size > maxPreparedBlock && !rules.largePreparedBlocks {
 		refused := refuse(message.Unsupported, "a transaction over several companies can allocate or free %s at once, not %s; do that by itself",
 			message.SizeText(maxPreparedBlock), message.SizeText(x.Size))
 		return &refused
@@ -547,10 +547,10 @@ func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
 	acks := c.applyItems(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)
 
 	c.ended.add(p.txn, c.clock)
-	if e.format >= message.CommitVersionFormat && c.tables.newest != before {
+	if e.rules.commitVersion && c.tables.newest != before {
 		done.Version = c.tables.newest
 	}
-	if c.clients.format7 { // keep the version for the reply to a repeated COMMITPREPARED
+	if c.clients.keepsHistory { // keep the version for the reply to a repeated COMMITPREPARED
 		c.ended.setVersion(p.txn, done.Version)
 	}
 	return WithView(Result{Txn: m.Txn, Acks: acks}, done)

@@ -59,12 +59,12 @@ type clients struct {
 	lru        *list.List                         // least recently used first
 	replyCount int                                // over all clients
 
-	// ApplyTo sets format7, byClient and weight from each entry.
-	weight   int         // multiplies the limits (PACKING4)
-	format7  bool        // an entry of format 7 was applied, so evictions are recorded
-	limit    int         // the configured number of clients, which applies from format 7 on if it is below MaxClients
-	byClient bool        // format 8: a sender that states no Attempt can leave a tombstone for its client ID (EVICTED6)
-	evicted  evicted.Set // the tombstones and, in its field Replies, the horizon
+	// ApplyTo sets keepsHistory, byClient and weight from each entry.
+	weight       int         // multiplies the limits (PACKING4)
+	keepsHistory bool        // an entry with rules.retryHistory was applied, so evictions are recorded
+	limit        int         // the configured number of clients, which applies with keepsHistory if it is below MaxClients
+	byClient     bool        // rules.clientTombstones
+	evicted      evicted.Set // the tombstones and, in its field Replies, the horizon
 }
 
 func newClients(limit int) clients {
@@ -83,7 +83,7 @@ func (s *clients) setWeight(weight int) {
 func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
 	e, ok := s.byID[id]
 	if !ok {
-		full := len(s.byID) >= s.weight*MaxClients || (s.format7 && len(s.byID) >= s.weight*s.limit)
+		full := len(s.byID) >= s.weight*MaxClients || (s.keepsHistory && len(s.byID) >= s.weight*s.limit)
 		if full {
 			s.evict(s.lru.Front(), clock)
 		}
@@ -112,7 +112,7 @@ func (s *clients) advanceLow(w *replyWindow, low uint64) {
 // noteAttempt records the Attempt of a request that is about to be applied, for the client that was touched last.
 func (s *clients) noteAttempt(a message.Attempt) {
 	c := s.lru.Back().Value.(*client)
-	if !s.format7 {
+	if !s.keepsHistory {
 		return
 	}
 
@@ -162,7 +162,7 @@ func (s *clients) evict(e *list.Element, clock uint64) {
 	if s.byClient && c.attempt == (message.Attempt{}) && c.w.low == 1 {
 		c.attempt = evicted.OfClient(c.id)
 	}
-	if s.format7 {
+	if s.keepsHistory {
 		s.evicted.Add(c.attempt, c.lastSeen, clock)
 	}
 

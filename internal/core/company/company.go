@@ -147,8 +147,8 @@ type Status struct {
 	Leases      uint64 // active leases
 }
 
-// Status is StatusIn for the latest format. The rules that it depends on have not changed since message.KeyCostsFormat.
-func (c *Company) Status() Status { return c.StatusIn(message.KeyCostsFormat) }
+// Status is StatusIn for the latest format.
+func (c *Company) Status() Status { return c.StatusIn(message.LatestFormat) }
 
 // StatusIn summarizes the company. Only LargestFree depends on the cluster's format.
 func (c *Company) StatusIn(format int) Status {
@@ -157,7 +157,7 @@ func (c *Company) StatusIn(format int) Status {
 		// offset against those pages, and only the excess is added. remaining(a, b) is a-b, or 0 if b is larger.
 		Used:        c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()),
 		Capacity:    c.cfg.Capacity,
-		LargestFree: c.largestAllocation(format),
+		LargestFree: c.largestAllocation(rulesOf(format)),
 		Count:       c.count,
 		Resident:    c.pages.Resident(),
 		PageBytes:   min(c.pageBytes(), c.pageBudget()),

@@ -56,7 +56,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	//   - A client with an idempotency key may retry much later, so its stored reply keeps the hash. Such a client never
 	//     acknowledges a reply, and is recognized by a Low of 1.
 	//   - For any other client, only the owner that sends the reply needs the hash. At the others, e.NoWaiter is set.
-	keepHash := e.format >= message.DedupFormat && m.Low == 1
+	keepHash := e.rules.editHashes && m.Low == 1
 	skipHash := e.NoWaiter && !keepHash
 
 	// next is the merged document, or nil if the document already has the edit. The error of the merge is reported only after the
@@ -97,7 +97,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	// Exempt edits use the reserve, a margin beyond the capacity. Locks may go beyond even that (KEYS5). While the reserve is
 	// exceeded, edits lose their exemption, so that history cannot fill the space that was opened for locks.
 	noNewContent := func() bool { return stored != nil && contentSize(next) <= contentSize(stored) }
-	if e.format >= message.LockReserveFormat && !c.fitsReserve(0) {
+	if e.rules.editsWithinReserve && !c.fitsReserve(0) {
 		noNewContent = nil
 	}
 	places, refused := c.placeNow(e, items, noNewContent) // EDIT2

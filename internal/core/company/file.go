@@ -40,10 +40,10 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 		return c.outOfMemory(e, message.PageSize)
 	}
 
-	if e.format < message.ScratchFormat { // a Reserve would make the mapping the heap of a job, which older formats lack
+	if !e.rules.scratchMappings { // a Reserve would make the mapping the heap of a job, which older formats lack
 		s.File.Reserve = 0
 	}
-	if e.format < message.SparseFormat {
+	if !e.rules.sparseMappings {
 		s.File.Span = 0
 		s.File.Job = 0
 	}
@@ -80,7 +80,7 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 		// The company is full, or the heap of a job would outgrow the size that it reserved.
 		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s by %s: its company %s has %s free; free some memory, or start the cluster with a larger `--memory`",
 			x.Address, message.SizeText(newFootprint-oldFootprint),
-			c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
+			c.cfg.ID, message.SizeText(c.largestAllocation(e.rules)))
 	case newFootprint > maxFootprint:
 		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s to %s: the next allocation limits it to %s; copy it to a new object",
 			x.Address, message.SizeText(newFileSize), message.SizeText(maxFootprint))

@@ -126,8 +126,8 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 			c.freeze = writeFreeze{}
 		}
 		captured := Moment{m.Token, c.capture()}
-		captured.oneStream = e.format < message.KeyChunksFormat // older formats store the keys inline, not as a separate tree
-		e.Cuts = append(e.Cuts, captured)                       // the owner writes it to disk
+		captured.oneStream = !e.rules.keyChunks // older formats store the keys inline, not as a separate tree
+		e.Cuts = append(e.Cuts, captured)       // the owner writes it to disk
 		c.log(e, m, 0, 0)
 	}
 

@@ -26,7 +26,7 @@ func (c *Company) MapSource(format int) *MapSource {
 		figures: heapmap.Map{
 			Allocations: c.count,
 			TableBytes:  c.Stored(),
-			LargestFree: c.largestAllocation(format),
+			LargestFree: c.largestAllocation(rulesOf(format)),
 			Last:        c.lastOperation,
 		},
 		extents: c.cloneExtents(),

@@ -66,16 +66,16 @@ func (c *Company) reserveSize() uint64 { return max(c.cfg.Capacity/reserveShare,
 func (c *Company) inUse() uint64 { return c.pageBytes() - c.tables.space.Whole() + c.tables.keyBytes }
 
 // leftByKeys is how many more bytes of pages the keys allow. Without keys, the other checks of the capacity are the stricter ones.
-func (c *Company) leftByKeys(format int) uint64 {
-	if format < message.KeyCostsFormat || c.tables.keyBytes == 0 {
+func (c *Company) leftByKeys(rules *rules) uint64 {
+	if !rules.keysLimitAllocations || c.tables.keyBytes == 0 {
 		return math.MaxUint64
 	}
 	return remaining(c.pageBudget(), c.inUse())
 }
 
 // overCapacity reports whether keys and pages together exceed the capacity, as they can after an upgrade or a restore.
-func (c *Company) overCapacity(format int) bool {
-	return format >= message.KeyCostsFormat && c.tables.keyBytes > 0 && c.inUse() > c.pageBudget()
+func (c *Company) overCapacity(rules *rules) bool {
+	return rules.keysLimitAllocations && c.tables.keyBytes > 0 && c.inUse() > c.pageBudget()
 }
 
 // growth is the net effect of a change on the data of a company, in bytes. Negative means that the change frees them.
@@ -119,7 +119,7 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	// First, try to place the values within the capacity. Before format 6, there is no other way. placeValues takes the space at
 	// once, so inUse below includes the new values. If a value does not fit, it takes none, and failed is that value's item.
 	places, failed := c.placeValues(items, c.fitsPages, nil)
-	if e.format < message.KeyCostsFormat {
+	if !e.rules.keysLimitChanges {
 		if failed != nil {
 			r := c.outOfMemory(e, uint64(len(failed.Data)))
 			return nil, &r
@@ -158,12 +158,12 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	switch {
 	case moveExempt(items): // KEYS4: a step of moving a table's slots between companies
 		fits = unlimited
-	case e.format >= message.LockReserveFormat && c.onlyCoordinates(items): // KEYS5
+	case e.rules.locksBeyondReserve && c.onlyCoordinates(items): // KEYS5
 		fits = unlimited
 	case grows && (exempt == nil || !exempt()): // KEYS1
 		// With tooManyKeys, the total may be zero or less, and the text then states the growth of the keys.
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
-	case e.format >= message.LargeTransactionsFormat && c.fitsReserve(arenaSize):
+	case e.rules.crossReserve && c.fitsReserve(arenaSize):
 		// The reserve still has space for one arena, so this is the change that may cross it (KEYS3). With their padding, the
 		// values of one transaction can exceed the whole reserve.
 		fits = unlimited
@@ -216,7 +216,7 @@ func (c *Company) fitsInPlace(x *message.Item) bool {
 func (c *Company) full(e *entry, verb string, size uint64) *Result {
 	r := refuse(message.OutOfMemory, "the change %s %s in company %s, which is full (capacity %s); nothing was done, delete keys or free allocations in that company",
 		verb, message.SizeText(size), c.cfg.ID, message.SizeText(c.cfg.Capacity))
-	return new(WithView(r, message.AllocReply{Largest: c.largestAllocation(e.format)}))
+	return new(WithView(r, message.AllocReply{Largest: c.largestAllocation(e.rules)}))
 }
 
 // contentSize is the size of a stored document without its edit history; 0 if there is no document.

@@ -139,7 +139,7 @@ func TestNearlyFullCompanyAgainstModel(t *testing.T) {
 			if slices.ContainsFunc(keys, func(key string) bool { return !bytes.Equal(d.value(key), values[key]) }) {
 				t.Fatal("a value is wrong")
 			}
-			if spare := d.Status().LargestFree; d.fits(&entry{format: 6}, spare+1) || spare > 0 && !d.fits(&entry{format: 6}, spare) {
+			if spare := d.Status().LargestFree; d.fits(&entry{rules: rulesOf(6)}, spare+1) || spare > 0 && !d.fits(&entry{rules: rulesOf(6)}, spare) {
 				t.Fatalf("Room is not exact: %+v", d.Status())
 			}
 		}

@@ -21,7 +21,7 @@ type Layout struct {
 func (c *Company) Layout() *Layout {
 	return &Layout{
 		extents: c.cloneExtents(),
-		left:    min(c.bytesLeft(), c.leftByKeys(message.KeyCostsFormat)),
+		left:    min(c.bytesLeft(), c.leftByKeys(latestRules)),
 	}
 }
 

@@ -127,7 +127,7 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 		reserved.Last = c.tables.newest
 	}
 
-	if c.clients.format7 { // gaps are tracked from data format 7 on
+	if c.clients.keepsHistory {
 		if slices.ContainsFunc(outcomes, func(outcome byte) bool { return outcome != PagedOut }) {
 			q.Written = 0 // a row has failed, so the log does not have all changes up to that version after all
 		}

@@ -59,24 +59,24 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 
 	if version > beforeMaps {
 		c.loadMaps(r)
-		if r.err == nil && version == beforeFormat6 && c.maps.Len() == 0 {
+		if r.err == nil && version == beforeTags && c.maps.Len() == 0 {
 			r.fail("version %d requires mappings, but there are none", version)
 		}
 	}
 
 	// Format 6 has added deadlines of keys, and tags. c.expires reports whether there are any deadlines.
-	if r.err == nil && version <= beforeFormat6 && c.expires() {
+	if r.err == nil && version <= beforeTags && c.expires() {
 		r.fail("version %d does not allow deadlines", version)
 	}
-	if version > beforeFormat6 {
+	if version > beforeTags {
 		c.loadTags(r)
-		if r.err == nil && version == beforeFormat7 && c.tags.last == 0 && !c.expires() {
+		if r.err == nil && version == beforeHistory && c.tags.last == 0 && !c.expires() {
 			r.fail("version %d requires tags or deadlines, but there are none", version)
 		}
 	}
 
-	if version > beforeFormat7 {
-		c.loadFormat7(r)
+	if version > beforeHistory {
+		c.loadHistory(r)
 	}
 
 	c.loadPages(r)

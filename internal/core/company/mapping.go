@@ -135,7 +135,7 @@ func parseMapStep(e *entry, m *message.Message, s *message.MapStep) bool {
 	switch {
 	case m.Value < message.MapOpen || m.Value > message.MapChange:
 		return false
-	case m.Value > message.MapExpire && e.format < message.FilesFormat: // MapCreate or MapChange
+	case m.Value > message.MapExpire && !e.rules.files: // MapCreate or MapChange
 		return false
 	case m.Value == message.MapSave: // its data is the bytes to save
 		return true
@@ -180,7 +180,7 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	}
 	// Record the index at which a loss of pages was accepted. A mapd notices the loss by comparing it with the index that it
 	// knew.
-	if m.Value == message.MapAccept && e.format >= message.AcceptedFormat && len(old.Absent()) > 0 {
+	if m.Value == message.MapAccept && e.rules.acceptedLosses && len(old.Absent()) > 0 {
 		x.Accepted = e.index
 	}
 

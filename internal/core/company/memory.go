@@ -27,8 +27,8 @@ import (
 // text only if they ask a company directly; otherwise the client reports where space is left.
 func (c *Company) outOfMemory(e *entry, size uint64) Result {
 	r := refuse(message.OutOfMemory, "an allocation of %s was asked for, company %s has room for %s; free something, or ask a company with more room",
-		message.SizeText(size), c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
-	return WithView(r, message.AllocReply{Largest: c.largestAllocation(e.format)})
+		message.SizeText(size), c.cfg.ID, message.SizeText(c.largestAllocation(e.rules)))
+	return WithView(r, message.AllocReply{Largest: c.largestAllocation(e.rules)})
 }
 
 // referred is the text of a referral. Only a client that cannot follow it shows it.
@@ -41,7 +41,7 @@ const referred = "a newer dmalloc client began this request; retry it with that 
 // Only a request that any company could serve (evicted.Allocates) can be a referral. It is too late for one if an earlier attempt
 // has allocated here, and still waits for its name.
 func (c *Company) isReferral(e *entry, m *message.Message) bool {
-	if len(m.Blocks) != 1 || !evicted.Allocates(m) || e.format < message.ReferralFormat {
+	if len(m.Blocks) != 1 || !evicted.Allocates(m) || !e.rules.referrals {
 		return false
 	}
 	_, pending := c.tags.PendingFor(m)
@@ -91,7 +91,7 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 
 	// A FREE by name has that name in Data, and must not free another allocation that has reused the address.
 	tag, _ := c.tagAt(m.Address)
-	byName := len(m.Data) > 0 && e.format >= message.FreeByNameFormat
+	byName := len(m.Data) > 0 && e.rules.freeByName
 	if byName && tag.Name != string(m.Data) {
 		return refuse(message.NotAllocated, "name %s no longer refers to %s; nothing was freed",
 			message.Quote(string(m.Data)), m.Address)

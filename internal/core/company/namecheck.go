@@ -3,8 +3,7 @@ package company
 import "dmalloc/message"
 
 // checkNames refuses a request unless each allocation that it reaches by name still has that name (TAG4). The client has looked
-// the names up earlier, and lists each in m.NameChecks with the address and the tag that it got. Only clusters with
-// message.AccessByNameFormat admit such a request to the log.
+// the names up earlier, and lists each in m.NameChecks with the address and the tag that it got.
 func (c *Company) checkNames(m *message.Message) *Result {
 	for _, check := range m.NameChecks {
 		if x, ok := c.tagAt(check.Address); ok && x.ID == check.Tag && x.Name == check.Name {

@@ -53,7 +53,7 @@ func (c *Company) notePlacement(key, value []byte) {
 // restore or a recovery. Checking the old record's version is not enough: where there is none, the version is 0 both before and
 // after.
 func (c *Company) staleRecord(e *entry, m *message.Message, items []message.Item) bool {
-	if e.format < message.SlotMovesFormat || m.Index == 0 { // without an Index, the request names no generation
+	if !e.rules.placementGenerations || m.Index == 0 { // without an Index, the request names no generation
 		return false
 	}
 	return c.fromOtherGeneration(e, m) && slices.ContainsFunc(items, setsRecord)

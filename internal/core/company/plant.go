@@ -26,16 +26,17 @@ func plants() map[string]*bool {
 	}
 }
 
-// Plant injects the named bug into every company of this process, and reports whether it is known. Call it before anything runs.
+// Plant injects the named bug into every company of this process, and reports whether it is known. The name of one of OldRules
+// switches that rule off. Call it before anything runs.
 func Plant(name string) bool {
-	bug := plants()[name]
-	if bug != nil {
+	if bug := plants()[name]; bug != nil {
 		*bug = true
+		return true
 	}
-	return bug != nil
+	return ForceRule("company", rulesByFormat[:], name)
 }
 
-// Plants returns the names that Plant accepts.
+// Plants returns the names of the bugs that Plant accepts.
 func Plants() []string {
 	return []string{"double-apply", "forget-answers", "freed-bytes", "overlap", "short-snapshot", "revive-commit", "blind-expiry"}
 }

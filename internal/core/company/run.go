@@ -167,7 +167,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 
 	// A run takes at most a quarter of the remaining capacity: RUN8.
 	footprint := block.Footprint(q.BlockSize)
-	available := min(c.bytesLeft(), c.leftByKeys(e.format)) // the keys of tables take capacity too
+	available := min(c.bytesLeft(), c.leftByKeys(e.rules)) // the keys of tables take capacity too
 	limit := min(q.Count, available/footprint/4)
 	x := &run{node: m.Final, session: q.Session, size: q.BlockSize, lastReport: c.clock}
 	for uint64(len(x.blocks)) < limit && c.fits(e, q.BlockSize) {
@@ -300,8 +300,8 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 // checkClosable refuses to close the open blocks from end on if a prepared transaction has locked them, or if they are written and
 // leased (RUN6). Closing zeroes a block, which counts as a write only if the block is not zero already.
 func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *Result {
-	// Before RunTransactionsFormat, locks do not keep a block open. The argument true makes every lock on the block conflict.
-	for i := max(end, x.next); i < x.end && e.format >= message.RunTransactionsFormat; i++ {
+	// The argument true makes every lock on the block conflict.
+	for i := max(end, x.next); i < x.end && e.rules.locksKeepRunBlocks; i++ {
 		if refused := c.checkByteLocks(m, c.off(c.addr(x.blocks[i])), x.size, true); refused != nil {
 			return refused
 		}

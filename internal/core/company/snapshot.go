@@ -18,8 +18,8 @@ const magic = "dmalloc company\n"
 // encoding has the section for runs. A company writes the lowest version that can represent its state (Snapshot.version).
 const (
 	snapshotVersion = 8 // adds the state of data format 7: the traces of evicted replies, and the gaps of live documents
-	beforeFormat7   = 7 // adds the state of data format 6: tags, and deadlines of keys
-	beforeFormat6   = 6 // adds mappings
+	beforeHistory   = 7 // adds the state of data format 6: tags, and deadlines of keys
+	beforeTags      = 6 // adds mappings
 	beforeMaps      = 5 // adds tables, receipts, prepared transactions and decisions
 	beforeChanges   = 4 // adds the freeze, and the acks settings of single allocations (custom acks)
 	beforeFreezes   = 3 // adds runs
@@ -97,7 +97,7 @@ func (c *Company) capture() *Snapshot {
 		receipts:   c.receipts,
 		pages:      c.pages.Snapshot(),
 	}
-	if c.clients.format7 {
+	if c.clients.keepsHistory {
 		s.evicted = c.clients.evicted.Clone()
 	}
 	return s
@@ -180,11 +180,11 @@ func (s *Snapshot) writeState(w *writer) {
 	if s.version() > beforeMaps {
 		s.writeMaps(w)
 	}
-	if s.version() > beforeFormat6 {
+	if s.version() > beforeTags {
 		s.tags.write(w)
 	}
-	if s.version() > beforeFormat7 {
-		s.writeFormat7(w)
+	if s.version() > beforeHistory {
+		s.writeHistory(w)
 	}
 }
 
@@ -212,9 +212,9 @@ func (s *Snapshot) version() uint64 {
 	case s.evicted != nil:
 		return snapshotVersion
 	case s.tags.last > 0 || s.expires:
-		return beforeFormat7
+		return beforeHistory
 	case s.maps.Len() > 0:
-		return beforeFormat6
+		return beforeTags
 	case s.prepared.Len()+s.decided.Len() > 0 || s.newest > 0 || s.receipts.edge.Size() > 0:
 		return beforeMaps
 	case s.freeze.token != 0 || s.customAcks:

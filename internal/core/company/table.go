@@ -304,7 +304,7 @@ func (c *Company) resolveExisting(e *entry, items []message.Item) {
 	for i := range items {
 		x := &items[i]
 		checksExistence := x.Kind == message.CheckKey && x.Value == message.ExistingVersion
-		if checksExistence && e.format >= message.ExistingVersionFormat {
+		if checksExistence && e.rules.existingVersion {
 			if old, found := c.tables.keys.Find(x.Key); found {
 				x.Value = old.Version
 			}
@@ -343,7 +343,7 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 		// (live.go). Another company issued the version of an arriving document, so it must not fall into such a range.
 		r := c.placementOf(x.Key)
 		inNamespace := r != nil && r.Namespace != ""
-		if c.clients.format7 && inNamespace && slots.Placed(x.Key) {
+		if c.clients.keepsHistory && inNamespace && slots.Placed(x.Key) {
 			c.live.noteArrival(x.Version)
 		}
 		c.setKeyAs(e, x, at, x.Version)

@@ -94,7 +94,7 @@ func (c *Company) EndedNames() message.NameReport {
 
 // hasName reports whether a MALLOC or COMMIT asks for a name. Older formats ignore the data of these operations.
 func hasName(e *entry, m *message.Message) bool {
-	return len(m.Data) > 0 && e.format >= message.TagsFormat
+	return len(m.Data) > 0 && e.rules.namedAllocations
 }
 
 // admitNamed returns nil if a request may get a tag for the name in m.Data. Otherwise it returns the request's result: the name
@@ -369,7 +369,7 @@ func (c *Company) Frees(format int, m *message.Message) (addresses []message.Add
 		addresses = message.FreedBy(m.Data)
 		if len(addresses) > 0 && c.cfg.checkArguments(m) == nil {
 			items, _ := message.ParseItems(m.Data) // checkArguments has validated them
-			refused := c.validateItems(format, m, items)
+			refused := c.validateItems(rulesOf(format), m, items)
 			return addresses, !c.ended.has(m.Txn) && (refused == nil || isTransient(refused.Code))
 		}
 	}

@@ -42,7 +42,7 @@ func (c *Company) admitPrepared(e *entry, m *message.Message, items []message.It
 
 	// Resolving an update can lengthen its item, so the size is checked again.
 	data = keyupdate.Encode(items)
-	if len(data) > message.PartBytes(e.format) {
+	if len(data) > e.rules.partBytes() {
 		return nil, wrong("the transaction is too large for company %s once its increments and deadlines are filled in; nothing was changed; split it",
 			c.cfg.ID)
 	}

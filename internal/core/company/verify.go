@@ -278,7 +278,7 @@ func (c *Company) verifyLeases() error {
 func (c *Company) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "company %s from %s to %s: used %d, charged %d of %d, room %d, allocations %d\n",
-		c.cfg.ID, c.cfg.Base, c.cfg.Limit, c.used, c.charged, c.cfg.Capacity, c.largestAllocation(0), c.count)
+		c.cfg.ID, c.cfg.Base, c.cfg.Limit, c.used, c.charged, c.cfg.Capacity, c.largestAllocation(rulesOf(message.OldestFormat)), c.count)
 	fmt.Fprintf(&b, "index %d, clock %d ms, node %s leads in term %d since index %d\n",
 		c.index, c.clock, c.leader.node, c.leader.term, c.leader.index)
 

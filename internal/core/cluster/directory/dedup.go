@@ -115,8 +115,8 @@ type dedup struct {
 	garbage int                        // size of the evicted replies that the backing array of Answers still holds
 
 	// State.Apply sets extended and byClient from the cluster's data format.
-	extended bool        // the data format is 7 or newer, so evictions are recorded
-	byClient bool        // the data format is 8 or newer, so a request without an Attempt is recorded by its client ID
+	extended bool        // rules.recordEvictions
+	byClient bool        // rules.clientTombstones
 	evicted  evicted.Set // the traces of the evicted replies
 }
 
@@ -193,8 +193,8 @@ func (x *dedup) refusesAsEvicted(m *message.Message) bool {
 // applyOnce applies m, or returns the stored result if m is a duplicate.
 func (s *State) applyOnce(index uint64, m *message.Message, apply func() company.Result) company.Result {
 	hasID := m.Client != (message.ClientID{}) && m.Seq != 0
-	// Nothing is stored before DedupFormat, without an ID, or for the steps of NAME that are safe to repeat (namesteps.go).
-	if s.d.Format() < message.DedupFormat || !hasID || leaderStep(m) {
+	// Nothing is stored before format 6, without an ID, or for the steps of NAME that are safe to repeat (namesteps.go).
+	if !rulesFor(s.d).dedup || !hasID || leaderStep(m) {
 		return apply()
 	}
 	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {
@@ -250,7 +250,7 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 // format 7.
 func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
 	x := &s.dedup
-	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), s.d.Format() >= message.AttemptFormat
+	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), rulesFor(s.d).recordEvictions
 }
 
 // record returns the reply that a RECORD asks to store, and the companies that this reply depends on:

@@ -37,11 +37,11 @@ func (s *State) Current() *message.Directory { return s.d }
 // Apply applies one Raft entry.
 func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
-	// Prepare the deduplication (dedup.go). The data format selects how it records the replies that it has evicted, and the entry
-	// advances the clock by which stored replies expire. Older formats have no deduplication.
-	if s.d.Format() >= message.DedupFormat {
-		s.dedup.extended = s.d.Format() >= message.AttemptFormat
-		s.dedup.byClient = s.d.Format() >= message.ClientTombstonesFormat
+	// Prepare the deduplication (dedup.go). The entry advances the clock by which stored replies expire. An UPGRADE changes how
+	// evictions are recorded only from the next entry on.
+	if rules := rulesFor(s.d); rules.dedup {
+		s.dedup.extended = rules.recordEvictions
+		s.dedup.byClient = rules.clientTombstones
 		s.dedup.advance(b.Elapsed)
 	}
 
@@ -61,7 +61,7 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 
 // execute applies one message. A refusal leaves the directory unchanged.
 func (s *State) execute(m *message.Message) company.Result {
-	if m.Op == message.NAME && HasTags(s.d) { // from format 6 on, names are in the index, and need no copy of the directory value
+	if m.Op == message.NAME && rulesFor(s.d).nameIndex { // the names are in the index, and need no copy of the directory value
 		return s.nameStep(m)
 	}
 
@@ -211,8 +211,10 @@ func changeNode(d *message.Directory, m *message.Message) company.Result {
 	}
 	if m.Op == message.BOOT {
 		r := boot(n, req)
-		if r.Code == message.Done && d.Format() >= message.TransactionsFormat { // older programs would not store these fields
-			n.Signs = req.Signs // its public key
+		if r.Code == message.Done {
+			if rulesFor(d).nodeKeys {
+				n.Signs = req.Signs
+			}
 			setZone(d, n, req.Zone)
 		}
 		if r.Code == message.Done && d.Settings.Signed {
@@ -287,7 +289,7 @@ func (s *State) Snapshot() *Snapshot {
 	if x.names != nil {
 		x.stored.Indexed = x.names.Len()
 	}
-	if s.d.Format() >= message.DedupFormat {
+	if rulesFor(s.d).dedup {
 		x.stored.Dedup = &window{Clock: s.dedup.Clock, Answers: s.dedup.Answers}
 		if len(s.dedup.Answers) == 0 { // equal states must have equal bytes, and JSON tells nil from empty
 			x.stored.Dedup.Answers = nil

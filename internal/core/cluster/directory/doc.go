@@ -42,9 +42,8 @@
 //     newer behavior depends on the data format, and why the texts of stored refusals never change.
 //
 // Most functions return a company.Result. Its zero value means success, and any Code other than Done is a refusal. A function
-// that only checks something is called as in "if why := check(); why.Code != message.Done { return why }". The most common one is
-// lacks(d, feature, format), which refuses unless the cluster has at least that data format. errorOf turns a refusal into an
-// error. ring.SetCapacities divides the nodes' memory among their companies, so it follows each change of owners or memory.
+// that only checks something is called as in "if why := check(); why.Code != message.Done { return why }". rules.go lists all the ways in
+// which the data formats differ. ring.SetCapacities divides the nodes' memory among their companies, so it follows each change of owners or memory.
 //
 // # Invariants
 //

@@ -11,17 +11,25 @@ import (
 
 // CanSnap returns an error if the cluster's format has no snapshots. It lets a client find out before it uploads a large one.
 func CanSnap(d *message.Directory) error {
-	return errorOf(lacks(d, "snapshots", message.SnapshotsFormat))
+	return supports(d, "snapshots", rulesFor(d).snapshots)
 }
 
 // CanTransact returns an error if the cluster's format has no transactions.
 func CanTransact(d *message.Directory) error {
-	return errorOf(lacks(d, "transactions", message.TransactionsFormat))
+	return supports(d, "transactions", rulesFor(d).tables)
 }
 
 // CanDeduplicate returns an error if the directory does not store its replies, which idempotency keys rely on.
 func CanDeduplicate(d *message.Directory) error {
-	return errorOf(lacks(d, "idempotency keys for this request", message.DedupFormat))
+	return supports(d, "idempotency keys for this request", rulesFor(d).dedup)
+}
+
+// supports returns an error about a feature unless the cluster has a rule that came in the same format.
+func supports(d *message.Directory, feature string, hasRule bool) error {
+	if hasRule {
+		return nil
+	}
+	return errorOf(lacks(d, feature))
 }
 
 // errorOf returns a refusal as an error with its display wording, or nil for success.

@@ -126,8 +126,8 @@ func hasSpace(d message.Directory) bool {
 // RestoreCancel of RESTORE restores nothing, so it leaves the index alone.
 func (s *State) reindex(before *message.Directory, m *message.Message) {
 	switch {
-	case !HasTags(s.d): // this format has no index
-	case !HasTags(before), m.Op == message.RESTORE && m.Value != message.RestoreCancel: // an upgrade to tags, or a restore
+	case !rulesFor(s.d).nameIndex: // this format has no index
+	case !rulesFor(before).nameIndex, m.Op == message.RESTORE && m.Value != message.RestoreCancel: // an upgrade to tags, or a restore
 		s.names = newNameIndex(s.d.Names) // after a restore, the companies' leaders load the names that this list lacks
 	case m.Op == message.RECOVER:
 		// The surviving replica may have lost the latest changes of names. Remove the tagged entries of the recovered company;

@@ -26,7 +26,7 @@ import (
 
 // CanMoveSlots returns an error if the cluster's data format does not support TABLEMOVE.
 func CanMoveSlots(d *message.Directory) error {
-	return errorOf(lacks(d, "moving keys between companies", message.TABLEMOVE.Spec().Format))
+	return supports(d, "moving keys between companies", rulesFor(d).slotMoves)
 }
 
 // moveSlots applies one step of a move (DIRECTORY20). A step that was planned for another state is refused with Stale.
@@ -35,8 +35,8 @@ func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
 	if err := json.Unmarshal(data, &req); err != nil || step > message.MoveCancel {
 		return refuse(message.InvalidArgument, "invalid move of slots: the step is unknown, or the description is not valid JSON")
 	}
-	if why := lacks(d, "moving keys between companies", message.TABLEMOVE.Spec().Format); why.Code != message.Done {
-		return why
+	if !rulesFor(d).slotMoves {
+		return lacks(d, "moving keys between companies")
 	}
 	t := d.Table(req.Name)
 	if t == nil || t.ID != req.ID {
@@ -144,8 +144,8 @@ func validPlacement(d *message.Directory, t *message.Table) bool {
 func restorePlacements(d *message.Directory) company.Result {
 	for i := range d.Tables {
 		t := &d.Tables[i]
-		if d.Format() < message.TABLEMOVE.Spec().Format {
-			clearPlacement(t) // as older programs do, which ignore the fields
+		if !rulesFor(d).restoredPlacements {
+			clearPlacement(t)
 		}
 		if !validPlacement(d, t) {
 			return refuse(message.InvalidArgument, "the snapshot has an invalid slot map for table %s", message.Quote(t.Name))
@@ -177,7 +177,7 @@ func clearPlacement(t *message.Table) {
 // markLegacy marks the existing tables as Legacy if an upgrade makes moves possible. The parameter to is the new format. Those
 // tables may be used by older clients, which cannot follow a move.
 func markLegacy(d *message.Directory, to int) {
-	if first := message.TABLEMOVE.Spec().Format; d.Format() < first && to >= first {
+	if !rulesFor(d).slotMoves && rulesOf(to).slotMoves {
 		for i := range d.Tables {
 			d.Tables[i].Legacy = true
 		}

@@ -13,20 +13,12 @@ import (
 // Latest is the newest format that this program supports.
 const Latest = message.LatestFormat
 
-// lacks returns a refusal if the feature called subject needs a newer data format than the cluster's (DIRECTORY13).
-func lacks(d *message.Directory, subject string, needs int) company.Result {
-	if d.Format() >= needs {
-		return company.Result{}
-	}
-	return refuse(message.Unsupported, "this cluster keeps format %d, which has no %s; the command upgrade raises it to %d", d.Format(), subject, Latest)
-}
-
 // HasTags reports whether the cluster ties names to allocations with tags (see namesteps.go), which it does from format 6 on.
-func HasTags(d *message.Directory) bool { return d.Format() >= message.TagsFormat }
+func HasTags(d *message.Directory) bool { return rulesFor(d).nameIndex }
 
 // CanStoreFiles returns an error if the cluster's data format cannot store the size, mode and owner of shared memory objects.
 func CanStoreFiles(d *message.Directory) error {
-	return errorOf(lacks(d, "resizing shared memory", message.FilesFormat))
+	return supports(d, "resizing shared memory", rulesFor(d).lockTable)
 }
 
 // CanRestore refuses a snapshot from a newer format, whose state the older programs that may open this cluster cannot read.
@@ -46,8 +38,8 @@ func changeName(d *message.Directory, m *message.Message) company.Result {
 	if err := json.Unmarshal(m.Data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a name is not JSON")
 	}
-	if why := lacks(d, "names", message.NamesFormat); why.Code != message.Done {
-		return why
+	if !rulesFor(d).names {
+		return lacks(d, "names")
 	}
 	if message.CheckName(req.Name) != nil {
 		return invalidName(req.Name)

@@ -59,15 +59,15 @@ func admit(d *message.Directory, data []byte) company.Result {
 
 // setZone records the zone that a node was given. A node that was given none keeps its last one.
 func setZone(d *message.Directory, n *message.Node, zone string) {
-	if zone != "" && len(zone) <= maxName && d.Format() >= message.ZonesFormat {
+	if zone != "" && len(zone) <= maxName && rulesFor(d).zones {
 		n.Zone = zone
 	}
 }
 
 // setResources records a node's memory, zone and disk alarm, unless the request is from an earlier start.
 func setResources(d *message.Directory, n *message.Node, req message.Node) company.Result {
-	if why := lacks(d, "changing the resources of nodes", message.RESOURCES.Spec().Format); why.Code != message.Done {
-		return why
+	if !rulesFor(d).resources {
+		return lacks(d, "changing the resources of nodes")
 	}
 	if req.Incarnation != n.Incarnation || req.Boot != n.Boot {
 		return refuse(message.Conflict, "node %s has restarted since it reported its resources; nothing was changed", n.ID)
@@ -81,8 +81,8 @@ func setResources(d *message.Directory, n *message.Node, req message.Node) compa
 // setNeeds applies NEEDS. It records how many bytes each company uses, as data says, and divides the nodes' memory among the
 // companies accordingly.
 func setNeeds(d *message.Directory, data []byte) company.Result {
-	if why := lacks(d, "dividing memory by need", message.NeedsFormat); why.Code != message.Done {
-		return why
+	if !rulesFor(d).needs {
+		return lacks(d, "dividing memory by need")
 	}
 	var used ring.Usage
 	if err := json.Unmarshal(data, &used); err != nil {
@@ -94,7 +94,7 @@ func setNeeds(d *message.Directory, data []byte) company.Result {
 
 // CanChangeResources returns an error if the cluster's data format does not support RESOURCES.
 func CanChangeResources(d *message.Directory) error {
-	return errorOf(lacks(d, "changing the resources of nodes", message.RESOURCES.Spec().Format))
+	return supports(d, "changing the resources of nodes", rulesFor(d).resources)
 }
 
 // beginRemoval marks a node as leaving.

@@ -106,7 +106,7 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 
 	// A move of a leaving voter to its own node cancels its removal. Older formats refuse it below, as a second change.
 	leavingVoter := from != nil && from.Leaving && !from.Joining
-	if leavingVoter && from.Node == m.Node && d.Format() >= message.ReplicasFormat {
+	if leavingVoter && from.Node == m.Node && rulesFor(d).cancelRemoval {
 		from.Leaving = false
 		return company.Result{}
 	}

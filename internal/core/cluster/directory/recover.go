@@ -15,7 +15,7 @@ const maxGeneration = 1<<13 - 1
 // raiseMinGeneration makes later restores and recoveries start at least this generation. It caps the value at maxGeneration, so
 // that a snapshot from the last possible generation can still be restored in a new cluster.
 func raiseMinGeneration(d *message.Directory, generation uint64) {
-	if d.Format() >= message.MinGenerationFormat {
+	if rulesFor(d).minGeneration {
 		d.MinGeneration = max(d.MinGeneration, min(generation, maxGeneration))
 	}
 }
@@ -52,8 +52,8 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 	}
 
 	c.Generation = d.NextGeneration(c.ID)
-	c.Image = ""             // this generation does not start from a snapshot
-	c.Unindexed = HasTags(d) // its names must be loaded into the index again
+	c.Image = ""                        // this generation does not start from a snapshot
+	c.Unindexed = rulesFor(d).nameIndex // its names must be loaded into the index again
 	c.Owners = []message.Owner{{Node: n.ID, Replica: c.Next}}
 	// The founder's From tells its node which old replica to take the state from.
 	c.Founders = []message.Founder{{Node: n.ID, Replica: c.Next, Incarnation: n.Incarnation, From: m.From}}

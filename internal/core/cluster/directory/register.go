@@ -109,8 +109,8 @@ func setNext(r *message.Registers, next []message.Member) {
 // only those have may be lost. The directory cannot tell whether they are gone; the caller must have checked that at the
 // register epoch expectedEpoch.
 func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) company.Result {
-	if why := lacks(d, "recovery of registers", message.REGRECOVER.Spec().Format); why.Code != message.Done {
-		return why
+	if !rulesFor(d).registerRecovery {
+		return lacks(d, "recovery of registers")
 	}
 	r := &d.Registers
 	if expectedEpoch != r.Epoch {
@@ -141,7 +141,7 @@ func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) c
 // CanRecoverRegisters returns an error if the cluster's data format does not support REGRECOVER. A node with an older program
 // would serve and spread its old values when it returns.
 func CanRecoverRegisters(d *message.Directory) error {
-	return errorOf(lacks(d, "recovery of registers", message.REGRECOVER.Spec().Format))
+	return supports(d, "recovery of registers", rulesFor(d).registerRecovery)
 }
 
 // finishRegisterChange finishes the change that started at epoch.

@@ -11,7 +11,7 @@ import (
 
 // CanSetReplicas returns an error if the cluster's data format does not support REPLICAS.
 func CanSetReplicas(d *message.Directory) error {
-	return errorOf(lacks(d, "changing the number of replicas", message.ReplicasFormat))
+	return supports(d, "changing the number of replicas", rulesFor(d).cancelRemoval)
 }
 
 // setReplicas applies REPLICAS, which sets the number of replicas for each company (owners) and for each register (registers).
@@ -66,7 +66,7 @@ func finishLayoutChange(d *message.Directory) {
 // useRegisters applies REGUSE, which records that a register has been written for the first time. Every replica that gets that
 // write sends REGUSE, so all but the first are refused.
 func useRegisters(d *message.Directory) company.Result {
-	if !d.RegistersUnused() {
+	if !rulesFor(d).registerUse || d.RegistersUsed {
 		return refuse(message.Stale, "the use of registers is already recorded")
 	}
 	d.RegistersUsed = true

@@ -39,14 +39,14 @@ const (
 // CanSnapRegisters returns an error if the cluster's format has no registers in snapshots. Older programs may then run in the
 // cluster, and they cannot read a snapshot that has them.
 func CanSnapRegisters(d *message.Directory) error {
-	return errorOf(lacks(d, "registers in snapshots", message.BackupsFormat))
+	return supports(d, "registers in snapshots", rulesFor(d).snapshotRegisters)
 }
 
 // FinishesRestores reports whether the nodes write the registers of a restore if its client dies. That is safe for plain
 // registers, because a restore writes them with a fixed timestamp, so a repeated write cannot replace a newer value. Signed
 // registers have no such timestamp, and a second writer could overwrite what was written after the restore.
 func FinishesRestores(d *message.Directory) bool {
-	return d.Format() >= message.RestoringFormat && !d.Settings.Signed
+	return rulesFor(d).restoring && !d.Settings.Signed
 }
 
 // PauseToken returns the token with which a client that is about to restore asks the nodes to delay the operations of
@@ -64,12 +64,12 @@ func YieldsToRestore(d *message.Directory, op message.Op) bool {
 	case message.TABLEADD, message.TABLEDROP, message.TABLEMOVE, message.JOBADD, message.JOBDROP:
 		return true
 	}
-	return op == message.NAME && HasTags(d)
+	return op == message.NAME && rulesFor(d).nameIndex
 }
 
 // CanWriteBackups returns an error if the cluster's format has no schedules that write files.
 func CanWriteBackups(d *message.Directory) error {
-	return errorOf(lacks(d, "backups to files", message.BackupsFormat))
+	return supports(d, "backups to files", rulesFor(d).backupPaths)
 }
 
 // CheckBackupPath returns an error if path cannot be the directory of a schedule. A relative path would depend on each node's
@@ -105,17 +105,17 @@ func addSnapshot(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &s); err != nil || !isID(s.ID) || len(s.Note) > message.MaxNote {
 		return refuse(message.InvalidArgument, "the description of a snapshot is not JSON, has no id, or a note of more than %d bytes", message.MaxNote)
 	}
-	if why := lacks(d, "snapshots", message.SnapshotsFormat); why.Code != message.Done {
-		return why
+	if !rulesFor(d).snapshots {
+		return lacks(d, "snapshots")
 	}
-	if d.Format() < message.BackupsFormat {
-		s.Registers = 0 // as older programs do, which ignore the field
+	if !rulesFor(d).snapshotRegisters {
+		s.Registers = 0
 	}
 
 	if i := findSnapshot(d, s.ID); i >= 0 {
 		// The snapshot is already listed, as when a user loads the same file again. Newer formats move it to the end of the list,
 		// so that the name `last` refers to it.
-		if listed := d.Snapshots[i]; d.Format() >= message.RelistFormat {
+		if listed := d.Snapshots[i]; rulesFor(d).relist {
 			// Retention and backups rely on the order of the scheduled snapshots. So if this one moves past another scheduled
 			// one, it no longer counts as scheduled.
 			scheduled := func(x message.Snapshot) bool { return x.Scheduled }
@@ -152,11 +152,11 @@ func setSchedule(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &s); err != nil {
 		return refuse(message.InvalidArgument, "the description of a schedule is not JSON")
 	}
-	if why := lacks(d, "snapshots", message.SnapshotsFormat); why.Code != message.Done {
-		return why
+	if !rulesFor(d).schedules {
+		return lacks(d, "snapshots")
 	}
-	if d.Format() < message.BackupsFormat {
-		s.To = "" // as older programs do, which ignore the field
+	if !rulesFor(d).backupPaths {
+		s.To = ""
 	}
 	if why := checkBackupPath(s.To); s.To != "" && why.Code != message.Done {
 		return why
@@ -182,8 +182,8 @@ func restore(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &r); err != nil {
 		return refuse(message.InvalidArgument, "the description of a restore is not JSON")
 	}
-	if why := lacks(d, "snapshots", message.SnapshotsFormat); why.Code != message.Done {
-		return why
+	if !rulesFor(d).restores {
+		return lacks(d, "snapshots")
 	}
 	if r.Epoch != d.Epoch {
 		return refuse(message.Stale, "the directory changed from epoch %d to %d after this restore was planned; plan it again", r.Epoch, d.Epoch) // DIRECTORY6
@@ -222,7 +222,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 		//   - For signed registers only the client can report, and an older client does not. A request without a MinGeneration
 		//     comes from such a client.
 		endIsReported := !d.Settings.Signed || r.MinGeneration != 0
-		if r.RegisterTS != 0 && d.Format() >= message.RestoringFormat && endIsReported {
+		if r.RegisterTS != 0 && rulesFor(d).restoring && endIsReported {
 			d.Restoring = &message.Restore{Undo: r.Undo, RegisterTS: r.RegisterTS}
 		}
 	}
@@ -234,7 +234,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	d.Tables = r.Tables
 	for i, x := range r.Companies { // restoreOne has created those that the cluster lacked
 		// If the request has only some of the names, the rest must be loaded from the companies that start from the snapshot.
-		d.Companies[i+1].Unindexed = HasTags(d) && r.MoreNames && x.Image != ""
+		d.Companies[i+1].Unindexed = rulesFor(d).nameIndex && r.MoreNames && x.Image != ""
 	}
 	// A namespace that the restore removes counts as dropped: DIRECTORY16.
 	for i := range before {
@@ -265,10 +265,10 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 		}
 		c = *old
 	}
-	if d.Company(id) != nil || d.Format() >= message.MinGenerationFormat { // in older formats, a new company has generation 0
+	if d.Company(id) != nil || rulesFor(d).newCompanyGeneration {
 		c.Generation, c.Restored = generation, generation // Restored is the latest generation that a restore has started
 	}
-	if d.Format() >= message.NeedsFormat {
+	if rulesFor(d).restoredNeeds {
 		c.Need = x.Need // the memory that its restored data takes
 	}
 	c.Image = x.Image // names the company's part of the snapshot; empty if the company starts without data
@@ -296,8 +296,8 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 
 // setMaster sets or clears the node that leads all companies that it owns.
 func setMaster(d *message.Directory, id uint64, nobody bool) company.Result {
-	if why := lacks(d, "master", message.SnapshotsFormat); why.Code != message.Done {
-		return why
+	if !rulesFor(d).master {
+		return lacks(d, "master")
 	}
 	if nobody {
 		d.Master = nil

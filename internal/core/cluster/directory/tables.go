@@ -15,12 +15,12 @@ import (
 
 const (
 	tableIDSize = 8
-	// narrowTableText is message.MaxTableText in the formats before message.WideTablesFormat.
+	// narrowTableText is message.MaxTableText without rules.wideTables.
 	narrowTableText = 2048
 )
 
 func maxTableText(d *message.Directory) int {
-	if d.Format() < message.WideTablesFormat {
+	if !rulesFor(d).wideTables {
 		return narrowTableText
 	}
 	return message.MaxTableText
@@ -28,7 +28,7 @@ func maxTableText(d *message.Directory) int {
 
 // CanPack reports whether the cluster may start tables in fewer companies than it has, which is called packing.
 func CanPack(d *message.Directory) bool {
-	return d.Settings.Packed && d.Format() >= message.PackedTablesFormat
+	return d.Settings.Packed && rulesFor(d).packedTables
 }
 
 // addTable applies TABLEADD, which creates a table, or gives an existing one a newer value type (DIRECTORY15). In the request,
@@ -43,8 +43,8 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if req.Pager != nil {
 		feature = "documents"
 	}
-	if why := lacks(d, feature, message.TablesFormat); why.Code != message.Done {
-		return why
+	if !rulesFor(d).tables {
+		return lacks(d, feature)
 	}
 	if !message.IsName(req.Name) {
 		return refuse(message.InvalidArgument, "%s cannot be the name of a table: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(req.Name), message.MaxNameLen)
@@ -93,8 +93,8 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 	if id, err := hex.DecodeString(req.ID); err != nil || len(id) != tableIDSize {
 		return refuse(message.InvalidArgument, "a table has an id of %d bytes, not %s", tableIDSize, message.Quote(req.ID))
 	}
-	// Locks are keys with a reserved table ID, in the formats that support them.
-	if CanLock(d) == nil && strings.EqualFold(req.ID, hex.EncodeToString([]byte(message.LockTable))) {
+	// Locks are keys with a reserved table ID.
+	if rulesFor(d).lockTable && strings.EqualFold(req.ID, hex.EncodeToString([]byte(message.LockTable))) {
 		return refuse(message.InvalidArgument, "the table ID %s is reserved for locks; choose another ID", req.ID)
 	}
 	if len(d.Tables) >= message.MaxTables {
@@ -127,7 +127,7 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 
 // PackingOf reports whether the request for a new table asks for packing that the cluster supports, and by which grouping.
 func PackingOf(d *message.Directory, req message.Table) (_ packing.Grouping, pack bool) {
-	if req.Companies == message.PackTableByHosts && d.Format() >= message.HostPackingFormat {
+	if req.Companies == message.PackTableByHosts && rulesFor(d).hostPacking {
 		return packing.ByHosts, CanPack(d)
 	}
 	return packing.ByOwners, req.Companies == message.PackTable && CanPack(d)
@@ -200,11 +200,11 @@ func dropTable(d *message.Directory, data []byte, newest uint64) company.Result 
 		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", req.Name)
 	}
 	// Generations is the sum of the companies' generations as the client saw it. Older clients send none.
-	if d.Format() >= message.DropGenerationsFormat && req.Generations != nil && *req.Generations != d.Generations() {
+	if rulesFor(d).dropGenerations && req.Generations != nil && *req.Generations != d.Generations() {
 		return refuse(message.Stale, "a company was restored or recovered while %s was being dropped; try again", req.Name)
 	}
 
-	if d.Format() >= message.VersionFloorFormat {
+	if rulesFor(d).dropVersionFloor {
 		d.VersionFloor = max(d.VersionFloor, newest)
 	}
 	recordFormerNamespace(d, &d.Tables[at])

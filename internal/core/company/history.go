@@ -22,20 +22,20 @@ import (
 // RetryWindows returns for how many milliseconds the company has kept replies and idempotency keys. ok is false before format 7.
 func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
 	set := &c.clients.evicted
-	return set.Replies.Window(c.clock), set.Keys.Window(c.clock), c.clients.format7
+	return set.Replies.Window(c.clock), set.Keys.Window(c.clock), c.clients.keepsHistory
 }
 
 // NoteLostReplies is called after a recovery, which may have lost any recent reply. It moves the horizon for recoveries to the
 // present (EVICTED5).
 func (c *Company) NoteLostReplies() {
-	if c.clients.format7 { // otherwise the Raft snapshot would not carry the horizon to the other replicas
+	if c.clients.keepsHistory { // otherwise the Raft snapshot would not carry the horizon to the other replicas
 		c.clients.evicted.Recovery = evicted.Horizon(c.clock + 1) // a Horizon is a time plus 1, so that 0 can mean none
 	}
 }
 
-// writeFormat7 writes the section. It has no counts or IDs for clients and ended transactions: it extends the lists that the snapshot
+// writeHistory writes the section. It has no counts or IDs for clients and ended transactions: it extends the lists that the snapshot
 // has written earlier, in the same order.
-func (s *Snapshot) writeFormat7(w *writer) {
+func (s *Snapshot) writeHistory(w *writer) {
 	// For each client: the horizon when it was added, the hash of its idempotency key, and the ID of its attempt.
 	for _, c := range s.clients {
 		w.num(uint64(c.since), c.attempt.Key, uint64(c.attempt.ID))
@@ -55,9 +55,9 @@ func (s *Snapshot) writeFormat7(w *writer) {
 	}
 }
 
-// loadFormat7 reads what writeFormat7 wrote. The clients and the ended transactions must be loaded already.
+// loadHistory reads what writeHistory wrote. The clients and the ended transactions must be loaded already.
 // The arguments of r.num are the largest valid value and a name for error messages.
-func (c *Company) loadFormat7(r *reader) {
+func (c *Company) loadHistory(r *reader) {
 	for e := c.clients.lru.Front(); e != nil; e = e.Next() {
 		x := e.Value.(*client)
 		x.since = evicted.Horizon(r.num(c.clock+1, "horizon of a client"))
@@ -69,7 +69,7 @@ func (c *Company) loadFormat7(r *reader) {
 
 	set, err := evicted.Parse([]byte(r.text(evicted.MaxEncoded, "record of evicted replies")), c.clock)
 	r.check(err)
-	c.clients.format7 = true
+	c.clients.keepsHistory = true
 	c.clients.evicted = set
 
 	// Walk a clone, because setVersion changes the tree.

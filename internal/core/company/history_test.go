@@ -82,7 +82,7 @@ func TestEvictedRequestsAreNotAppliedAgain(t *testing.T) {
 	if got := c.apply(0, addOne(a, 7, 1, message.Attempt{}))[0].Value; got != 3 {
 		t.Errorf("three requests have added %d", got)
 	}
-	if v := c.Snapshot().forHeapSnapshot().version(); v > beforeFormat7 {
+	if v := c.Snapshot().forHeapSnapshot().version(); v > beforeHistory {
 		t.Errorf("a heap snapshot has version %d, which released clients cannot read", v)
 	}
 }
