@@ -214,14 +214,6 @@ func TestMemoryCanBeChanged(t *testing.T) {
 	})
 }
 
-func TestMemoryIsFixedInOlderFormats(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c, restart := withMemory(t, testcluster.Format(6))
-		restart(1, 256<<20)
-		awaitFailure(c, 1, "cannot be changed in data format 6; start it with that size, run `upgrade`")
-	})
-}
-
 func TestRemovalIsRefusedIfTheDataWouldNotFit(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.New(t, 4)

@@ -286,16 +286,6 @@ func TestBatchesOverLossyLinks(t *testing.T) {
 	})
 }
 
-func TestBatchesNeedFormat6(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := newBatchCluster(t, testcluster.Format(5))
-		_, err := c.heap.MallocBatch(c.ctx, []uint64{8})
-		if wantCodes(t, err, message.Unsupported); !strings.Contains(err.Error(), "upgrade") {
-			t.Error(err)
-		}
-	})
-}
-
 func TestBatchesWaitForAllOwners(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := newBatchCluster(t, func(s *message.Settings) { s.Acks = "all" })

@@ -234,26 +234,6 @@ func prepareAcquisition(t *testing.T, h *client.Heap, name string) steppedChange
 	}
 }
 
-// A client may have missed an upgrade. If it cannot ask, it must not report the format that it has cached as the cluster's.
-func TestCachedFormatDoesNotRefuseARequest(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := testcluster.New(t, 1, testcluster.Format(message.UpdateFormat-1))
-		conn := c.Dial(0)
-		createTable(t, conn.Heap, message.Table{Name: "counters", Key: "text", Types: []json.RawMessage{message.JSON("int")}})
-
-		c.Host(0).Stall(true)
-		defer c.Host(0).Stall(false)
-		for timeout, want := range map[time.Duration]message.Code{time.Millisecond: message.Timeout, time.Minute: message.Unavailable} {
-			ctx, cancel := context.WithTimeout(t.Context(), timeout)
-			_, err := conn.TableIncrement(ctx, "counters", "k", 1, 0)
-			cancel()
-			if message.CodeOf(err) != want {
-				t.Errorf("with a timeout of %v, TableIncrement = %v, want %s", timeout, err, want)
-			}
-		}
-	})
-}
-
 // Likewise, a module that the cached directory lacks may have been added since.
 func TestCachedDirectoryDoesNotDenyAJob(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

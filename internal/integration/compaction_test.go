@@ -11,10 +11,10 @@ import (
 	"dmalloc/message"
 )
 
-// Removed keys give their space back after an upgrade and after a restore, and the remaining keys do not change.
+// Removed keys give their space back also after a restore, and the remaining keys do not change.
 func TestRemovedKeysReleaseTheirSpace(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := testcluster.Start(t, testcluster.Config{Nodes: 1, Options: []testcluster.Option{testcluster.Format(7)}})
+		c := testcluster.Start(t, testcluster.Config{Nodes: 1})
 		h, ctx := c.Dial(0), t.Context()
 		check := func(_ any, err error) {
 			t.Helper()
@@ -24,7 +24,6 @@ func TestRemovedKeysReleaseTheirSpace(t *testing.T) {
 		}
 		expect := func(when string, compact bool) {
 			t.Helper()
-			time.Sleep(3 * time.Second)
 			all, err := h.Companies(ctx)
 			check(all, err)
 			if x := all[1]; (x.Used < x.Stored*3/2) != compact {
@@ -46,13 +45,14 @@ func TestRemovedKeysReleaseTheirSpace(t *testing.T) {
 		snapshot, err := h.Snap(ctx, "")
 		check(snapshot, err)
 		before := list()
-		expect("while nodes of format 7 may be owners", false)
-		check(h.Control.Upgrade(ctx))
-		expect("after the upgrade", true)
+		expect("when the snapshot is complete", false)
+		time.Sleep(3 * time.Second)
+		expect("after the removal", true)
 		if list() != before {
 			t.Error("compaction has changed values or versions")
 		}
 		check(h.Restore(ctx, snapshot.ID))
+		time.Sleep(3 * time.Second)
 		expect("after the restore", true)
 	})
 }

@@ -90,7 +90,7 @@ func insertionEntries(text string) []client.DocumentEntry {
 // get the same ids, so they are not inserted twice.
 func TestForgottenInsertionIsNotRepeated(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		h, ctx := testcluster.NewSmallLive(t, testcluster.Format(5))
+		h, ctx := testcluster.NewSmallLive(t)
 		heap := h.Nodes[0].Heap()
 		testcluster.Must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", fixture.Insertion("e", "once"), client.AnyVersion))
 		for i := range document.HistoryLen {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
@@ -62,16 +61,14 @@ func acceptedWrites(t *testing.T, h *client.Conn, ns string) (accepted int) {
 
 func TestNodesFinishAnAbandonedSwitch(t *testing.T) {
 	for _, x := range []struct {
-		format   int
 		from, to string
 	}{
-		{5, "cluster", "readonly"},
-		{directory.Latest, "cluster", "readonly"},
-		{directory.Latest, "live", "readonly"},
-		{directory.Latest, "cluster", "custom"},
+		{"cluster", "readonly"},
+		{"live", "readonly"},
+		{"cluster", "custom"},
 	} {
 		testcluster.Subtest(t, fmt.Sprint(x), func(t *testing.T) {
-			_, c := startNode(t, x.format, 2)
+			_, c := startNode(t, 2)
 			ctx, admin := t.Context(), c.Dial(0)
 			ok(admin.MakeNamespace(ctx, "n", message.Pager{Kind: x.from}))(t)
 			program := c.Dial(0)
@@ -98,7 +95,7 @@ func TestNodesFinishAnAbandonedSwitch(t *testing.T) {
 // The client of this switch dies after it has removed markers, and before it changes the directory.
 func TestNodesUndoAnAbandonedSwitchToWritable(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		_, c := startNode(t, directory.Latest, 2)
+		_, c := startNode(t, 2)
 		ctx, admin := t.Context(), c.Dial(0)
 		ok(admin.MakeNamespace(ctx, "n", message.Pager{}))(t)
 		program := c.Dial(0)
@@ -120,7 +117,7 @@ func TestNodesUndoAnAbandonedSwitchToWritable(t *testing.T) {
 func TestSlowSwitchToWritable(t *testing.T) {
 	for _, fate := range []string{"returns", "dies"} {
 		testcluster.Subtest(t, fate, func(t *testing.T) {
-			_, c := startNode(t, directory.Latest, 2)
+			_, c := startNode(t, 2)
 			admin, slow := c.Dial(0), c.Dial(0)
 			ok(admin.MakeNamespace(t.Context(), "n", message.Pager{Kind: "readonly"}))(t)
 			ctx, die := context.WithCancel(t.Context())
@@ -151,7 +148,7 @@ func TestSlowSwitchToWritable(t *testing.T) {
 // A node is about to remove a leftover marker when the namespace becomes read-only again.
 func TestLateFinishKeepsANewerSwitch(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		_, c := startNode(t, directory.Latest, 1)
+		_, c := startNode(t, 1)
 		ctx, admin, finisher := t.Context(), c.Dial(0), c.Dial(0)
 		table := ok(admin.MakeNamespace(ctx, "n", message.Pager{Kind: "readonly"}))(t)
 		table.Pager = &message.Pager{Kind: "cluster"}
@@ -205,7 +202,7 @@ func TestAbandonedSwitchesDuringAnOutage(t *testing.T) {
 // The directory refuses the new pager, and the client then fails to put the markers back.
 func TestRefusedSwitchReportsTheRefusal(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		_, c := startNode(t, directory.Latest, 2)
+		_, c := startNode(t, 2)
 		h := c.Dial(0)
 		ok(h.MakeNamespace(t.Context(), "n", message.Pager{Kind: "readonly"}))(t)
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -52,7 +51,7 @@ func TestDrillLeavesTheClusterAsItWas(t *testing.T) {
 				return c.Dial(0).Heap, func() {}, nil
 			},
 			Command: func(context.Context) (drill.UserProcess, error) { return nil, context.Canceled }}
-		cfg := drill.Config{Script: []drill.Step{{After: 6 * time.Second}}, Nodes: 1, Replicas: 1, Companies: 2, Format: directory.Latest,
+		cfg := drill.Config{Script: []drill.Step{{After: 6 * time.Second}}, Nodes: 1, Replicas: 1, Companies: 2,
 			FullHeap: true, Clients: 1, Rate: 40, Registers: 1}
 		if _, err := drill.Run(ctx, cluster, cfg, nil); err == nil {
 			t.Fatal("the drill started without its command")

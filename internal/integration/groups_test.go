@@ -230,10 +230,6 @@ func TestModesWithoutGroups(t *testing.T) {
 				t.Fatalf("%+v after\n%s", *h, out)
 			}
 		}
-		_, h, _ = startGroups(t, testcluster.Format(5))
-		if mustRun(t, h, lines); h.changeGroups+h.readGroups != 0 {
-			t.Errorf("format 5: %+v", *h)
-		}
 	})
 }
 

@@ -12,7 +12,6 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/testcluster"
-	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
@@ -36,15 +35,6 @@ func TestRetriesAfterEviction(t *testing.T) {
 		add(http.StatusOK, "Idempotency-Key: timed", "Idempotency-Age: 0")
 		add(http.StatusOK, "Idempotency-Key: timed", "Idempotency-Age: 5e-05")
 		check(t, addInGo(ctx, client.Attempt{Timed: true}))
-		link := ok(transport.New(transport.Config{Self: message.NoNode, Dial: api.Options().Dial}))(t)
-		defer link.Close()
-		link.SetDirectory(ok(h.Decided(ctx))(t))
-		addAsReleased := func() message.Code { // with a key, but without an Attempt
-			m := message.New(message.ADD)
-			m.Client, m.Seq, m.Low, m.Company, m.Address, m.Value = message.ClientID{2}, 1, 1, 1, counter, 1
-			return ok(link.Call(ctx, 0, m, nil))(t).Status
-		}
-		addAsReleased()
 		for _, age := range []string{"-1", "soon", "NaN", "", "1798761600"} {
 			add(http.StatusBadRequest, "Idempotency-Key: invalid", "Idempotency-Age: "+age)
 		}
@@ -65,11 +55,8 @@ func TestRetriesAfterEviction(t *testing.T) {
 		if err := addInGo(ctx, client.Attempt{Timed: true, Age: time.Hour}); message.CodeOf(err) != message.TooOld {
 			t.Errorf("a late retry in Go: %v, want too_old", err)
 		}
-		if got := addAsReleased(); got != message.TooOld {
-			t.Errorf("a released client's retry: %s, want too_old", got)
-		}
-		if got := ok(h.FetchAdd(ctx, counter, 0))(t); got != 4 {
-			t.Errorf("four requests have added %d", got)
+		if got := ok(h.FetchAdd(ctx, counter, 0))(t); got != 3 {
+			t.Errorf("three requests have added %d", got)
 		}
 		add(http.StatusOK, "Idempotency-Key: new")
 		add(http.StatusOK, "Idempotency-Key: new and timed", "Idempotency-Age: 0")

@@ -42,7 +42,7 @@ type keyedRequest struct {
 	first   time.Time
 }
 
-// keyed returns a request with a new key. An empty basis omits that header, as released clients do.
+// keyed returns a request with a new key. An empty basis omits that header, which is optional.
 func (c basisCluster) keyed(basis, text string, headers ...string) *keyedRequest {
 	headers = append(headers, "Idempotency-Key: "+rand.Text())
 	if basis != "" {
@@ -206,7 +206,7 @@ func (c basisCluster) everyKeyedRequest(basis string) (all []*keyedRequest) {
 }
 
 // Whatever happens between two attempts, the second changes nothing. It has the first one's outcome, unless the stored replies are
-// gone. All of that holds with a basis and, for released clients, without one.
+// gone. All of that holds with a basis and without one.
 func TestRetryAfterTheBasisHasChanged(t *testing.T) {
 	events := map[string]func(basisCluster){
 		"nothing":     func(basisCluster) {},
@@ -222,7 +222,7 @@ func TestRetryAfterTheBasisHasChanged(t *testing.T) {
 		},
 	}
 	for name, event := range events {
-		for _, sender := range []string{"released client", "basis", "basis from before a move"} {
+		for _, sender := range []string{"no basis", "basis", "basis from before a move"} {
 			t.Run(name+"/"+sender, func(t *testing.T) {
 				testcluster.Run(t, func(t *testing.T) { retryAfter(startBasisCluster(t, 3), sender, name == "restore", event) })
 			})
@@ -232,7 +232,7 @@ func TestRetryAfterTheBasisHasChanged(t *testing.T) {
 
 func retryAfter(c basisCluster, sender string, losesReplies bool, event func(basisCluster)) {
 	basis := ""
-	if sender != "released client" {
+	if sender != "no basis" {
 		basis = c.basis()
 	}
 	if sender == "basis from before a move" {
@@ -349,35 +349,6 @@ func TestNewRequestWithAnOutdatedBasis(t *testing.T) {
 			if got := w.Header().Get(basisHeader); w.Code != want || got != c.basis() {
 				t.Errorf("after a move, %s returned %d with the basis %q, want %d with the current one", request, w.Code, got, want)
 			}
-		}
-	})
-}
-
-// A node of an older release would ignore a basis, so none is issued while such a node can serve a retry.
-func TestBasisAcrossAnUpgrade(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := startBasisCluster(t, 3, testcluster.Format(message.BasisFormat-1))
-		requests := c.everyKeyedRequest("none")
-		var firsts []string
-		for _, q := range requests {
-			w := q.send(0)
-			firsts = append(firsts, fixture.Outcome(w))
-			if got := w.Header().Get(basisHeader); got != "" {
-				t.Fatalf("before the upgrade, %s returned the basis %q, want none", q.text, got)
-			}
-		}
-
-		ok(c.Heap().Raise(t.Context()))(t)
-		c.recreate()
-		c.basis()
-		before := c.contents()
-		for i, q := range requests {
-			if got := fixture.Outcome(q.send(1)); got != firsts[i] {
-				t.Errorf("the retry of %s returned %s, want %s", q.text, got, firsts[i])
-			}
-		}
-		if after := c.contents(); after != before {
-			t.Errorf("the retries have changed the data from\n%s to\n%s", before, after)
 		}
 	})
 }

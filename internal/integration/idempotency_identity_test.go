@@ -82,28 +82,3 @@ func TestEmbeddedClientsUseTheDerivedIdentity(t *testing.T) {
 		}
 	})
 }
-
-// A client that has not heard of an upgrade must store its lookup of the table, because a retry will look for it.
-func TestKeyedPutFromAClientThatMissedTheUpgrade(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, 5, 3)
-		admin := c.Dial(0)
-		makeTable(ctx, t, admin, "s")
-		var outdated []*client.Conn
-		for range 8 { // a key may land in its old company again, which would recognize the retry
-			outdated = append(outdated, c.Dial(0))
-		}
-		ok(c.Heap().Raise(ctx))(t)
-		ok(admin.Decided(ctx))(t)
-		for i, h := range outdated {
-			key := message.ClientID{1, byte(i)}
-			check(t, tableStore(h.Idempotent(key), "s").put(ctx, "k"))
-			check(t, admin.DropTable(ctx, "s"))
-			makeTable(ctx, t, admin, "s")
-			check(t, tableStore(admin.Idempotent(key), "s").put(ctx, "k"))
-			if keys := ok(tableStore(admin.Heap, "s").list(ctx))(t); len(keys) > 0 {
-				t.Fatalf("a retry has put %v into the new table", keys)
-			}
-		}
-	})
-}

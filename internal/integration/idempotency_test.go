@@ -16,15 +16,14 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
-func newKeyedAPI(t *testing.T, format int) *testcluster.API {
-	return testcluster.NewAPI(t, 3, testcluster.Format(format), testcluster.Companies(3))
+func newKeyedAPI(t *testing.T) *testcluster.API {
+	return testcluster.NewAPI(t, 3, testcluster.Companies(3))
 }
 
 // keyedCase is a keyed request, and changes after it that would make a second execution visible.
@@ -135,7 +134,7 @@ func keyedCases() []keyedCase {
 // addressed has changed or gone, and changes nothing then.
 func TestRepeatedKeyedRequests(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		a, covered := newKeyedAPI(t, directory.Latest), map[string]bool{}
+		a, covered := newKeyedAPI(t), map[string]bool{}
 		for i, c := range keyedCases() {
 			covered[c.op] = true
 			step(t, c.op, func(t *testing.T) { repeatKeyed(t, a, c, fmt.Sprint("key-", i)) })
@@ -212,7 +211,7 @@ func repeatKeyed(t *testing.T, a *testcluster.API, c keyedCase, key string) {
 // An attempt that stops right after its commit point leaves a change that the next attempt finishes, and does not make again.
 func TestKeyedChangeResumesAfterItsCommitPoint(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		a := newKeyedAPI(t, directory.Latest)
+		a := newKeyedAPI(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		interrupted := a.Nodes[0].Heap().Idempotent(message.ClientID{1})
@@ -236,43 +235,41 @@ func TestKeyedChangeResumesAfterItsCommitPoint(t *testing.T) {
 // however long it waited.
 func TestKeyedTransactionThatWaited(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		for _, format := range []int{5, directory.Latest} {
-			a, ctx := newKeyedAPI(t, format), t.Context()
-			heap := a.Nodes[0].Heap()
-			word := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 8)).Address
-			blocker := func(op message.Op, items []byte) {
-				m := message.New(op)
-				m.Address, m.Txn, m.Data = word, message.Txn{Client: message.ClientID{1}, Seq: 1}, items
-				if op == message.PREPARE {
-					m.Value = message.MaxCompany // a home that does not exist cannot abort it
+		a, ctx := newKeyedAPI(t), t.Context()
+		heap := a.Nodes[0].Heap()
+		word := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 8)).Address
+		blocker := func(op message.Op, items []byte) {
+			m := message.New(op)
+			m.Address, m.Txn, m.Data = word, message.Txn{Client: message.ClientID{1}, Seq: 1}, items
+			if op == message.PREPARE {
+				m.Value = message.MaxCompany // a home that does not exist cannot abort it
+			}
+			testcluster.Must[*message.Message](t)(heap.AtAddress(ctx, m))
+		}
+		blocker(message.PREPARE, message.AppendItem(nil, &message.Item{Kind: message.AddWord, Address: word, Value: 10}))
+		add := client.Transaction{Do: []client.TxChange{{Kind: client.TxAdd, Address: word, Delta: 1}}}
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		_, _, err := heap.Idempotent(message.ClientID{2}).Transact(short, add)
+		if cancel(); message.CodeOf(err) != message.Timeout && message.CodeOf(err) != message.Unavailable {
+			t.Errorf("a transaction that may still commit failed with %v (%s)", err, message.CodeOf(err))
+		}
+		blocker(message.COMMITPREPARED, nil)
+		for _, n := range a.Nodes {
+			var mu sync.Mutex
+			attempts, keyed := map[message.ClientID]bool{}, n.Heap().Idempotent(message.ClientID{2})
+			keyed.SetTrace(func(e client.Event) {
+				mu.Lock()
+				defer mu.Unlock()
+				if e.Message != nil && e.Message.Op == message.CHANGE {
+					attempts[e.Message.Client] = true
 				}
-				testcluster.Must[*message.Message](t)(heap.AtAddress(ctx, m))
+			})
+			if _, _, err := keyed.Transact(ctx, add); err != nil || len(attempts) > 2 {
+				t.Errorf("a repetition made %d attempts and ended with %v", len(attempts), err)
 			}
-			blocker(message.PREPARE, message.AppendItem(nil, &message.Item{Kind: message.AddWord, Address: word, Value: 10}))
-			add := client.Transaction{Do: []client.TxChange{{Kind: client.TxAdd, Address: word, Delta: 1}}}
-			short, cancel := context.WithTimeout(ctx, time.Second)
-			_, _, err := heap.Idempotent(message.ClientID{2}).Transact(short, add)
-			if cancel(); message.CodeOf(err) != message.Timeout && message.CodeOf(err) != message.Unavailable {
-				t.Errorf("format %d: a transaction that may still commit failed with %v (%s)", format, err, message.CodeOf(err))
-			}
-			blocker(message.COMMITPREPARED, nil)
-			for _, n := range a.Nodes {
-				var mu sync.Mutex
-				attempts, keyed := map[message.ClientID]bool{}, n.Heap().Idempotent(message.ClientID{2})
-				keyed.SetTrace(func(e client.Event) {
-					mu.Lock()
-					defer mu.Unlock()
-					if e.Message != nil && e.Message.Op == message.CHANGE {
-						attempts[e.Message.Client] = true
-					}
-				})
-				if _, _, err := keyed.Transact(ctx, add); err != nil || len(attempts) > 2 {
-					t.Errorf("format %d: a repetition made %d attempts and ended with %v", format, len(attempts), err)
-				}
-			}
-			if sum := testcluster.Must[uint64](t)(heap.FetchAdd(ctx, word, 0)); sum != 11 {
-				t.Errorf("format %d: the sum is %d, want 11", format, sum)
-			}
+		}
+		if sum := testcluster.Must[uint64](t)(heap.FetchAdd(ctx, word, 0)); sum != 11 {
+			t.Errorf("the sum is %d, want 11", sum)
 		}
 	})
 }
@@ -280,7 +277,7 @@ func TestKeyedTransactionThatWaited(t *testing.T) {
 // Contended transactions retry many times. Each commits once, and its repetitions say so.
 func TestContendedKeyedTransactions(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		a := newKeyedAPI(t, directory.Latest)
+		a := newKeyedAPI(t)
 		word := fixture.JSONField(t, a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`, `POST /v1/malloc {"size":8}`), "address")
 		do := fmt.Sprintf(`{"add":{"address":%q,"delta":1}}`, word)
 		for key := range 8 {
@@ -311,7 +308,7 @@ func TestContendedKeyedTransactions(t *testing.T) {
 // A transaction that only checks reports the check that failed.
 func TestTransactionThatOnlyChecks(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		a := newKeyedAPI(t, directory.Latest)
+		a := newKeyedAPI(t)
 		word := fixture.JSONField(t, a.Do(t, `POST /v1/malloc {"size":8}`), "address")
 		w := a.Send(1, fmt.Sprintf(`POST /v1/transactions {"if":[{"address":%q,"word":0},{"address":%[1]q,"word":1}]}`, word))
 		if w.Code != http.StatusPreconditionFailed || !strings.Contains(w.Body.String(), "if[1]") {
@@ -320,60 +317,27 @@ func TestTransactionThatOnlyChecks(t *testing.T) {
 	})
 }
 
-// Format 5 cannot remember keys in the directory, and says so. After an upgrade, no node refuses from its cached directory.
-func TestFormatChecksAfterAnUpgrade(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		a := newKeyedAPI(t, 4)
-		word := fixture.JSONField(t, a.Do(t, `POST /v1/malloc {"size":8}`), "address")
-		requests := []string{fmt.Sprintf(`POST /v1/transactions {"do":[{"add":{"address":%q,"delta":1}}]}`, word), "DELETE /v1/master"}
-		for _, request := range requests {
-			if w := a.Send(1, request, "Idempotency-Key: k"); w.Code != http.StatusNotImplemented {
-				t.Errorf("before the upgrade, %s: %d %s", request, w.Code, w.Body)
-			}
-		}
-		testcluster.Must[int](t)(a.Nodes[0].Heap().Raise(t.Context()))
-		for node := range len(a.Nodes) {
-			for _, request := range requests {
-				if w := a.Send(node, request, "Idempotency-Key: k"); w.Code >= http.StatusMultipleChoices {
-					t.Errorf("after the upgrade, %s at node %d: %d %s", request, node, w.Code, w.Body)
-				}
-			}
-		}
-	})
-}
-
-func TestKeyedTableWritesInFormat5(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		a := newKeyedAPI(t, 5)
-		a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`)
-		repeatKeyed(t, a, keyedCase{"putValue", nil, "PUT /v1/tables/t/a 1", "", 200, []string{"PUT /v1/tables/t/a 2"}, "GET /v1/tables/t/a"}, "put")
-		repeatKeyed(t, a, keyedCase{"removeKey", nil, "DELETE /v1/tables/t/a", "", 204, []string{"PUT /v1/tables/t/a 3"}, "GET /v1/tables/t/a"}, "remove")
-	})
-}
-
-// A Heap from Idempotent makes every change that it is asked for, in every format, and keeps consecutive changes apart.
+// A Heap from Idempotent makes every change that it is asked for, and keeps consecutive changes apart.
 func TestIdempotentHeapAcceptsEveryChange(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		for _, format := range []int{5, directory.Latest} {
-			a, ctx := newKeyedAPI(t, format), t.Context()
-			k := a.Nodes[0].Heap().Idempotent(message.ClientID{1})
-			table := message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(`"int"`)}}
-			if err := k.Name(ctx, "block", testcluster.Must[message.Allocation](t)(k.Malloc(ctx, 8)).Address); err != nil {
-				t.Fatalf("format %d: %v", format, err)
-			}
-			testcluster.Must[message.Table](t)(k.MakeTable(ctx, table))
-			for _, key := range []string{"a", "b"} {
-				testcluster.Must[client.TableRow](t)(k.TableLoad(ctx, "t", key, strings.NewReader("1"), client.AnyVersion))
-				testcluster.Must[message.Tag](t)(k.WriteRegister(ctx, 1, []byte(key)))
-			}
-			a.Do(t, "GET /v1/tables/t/a", "GET /v1/tables/t/b", "GET /v1/memory/block")
-			snapshot := testcluster.Must[client.CreatedSnapshot](t)(k.Snap(ctx, ""))
-			if err := errors.Join(k.DropSnapshot(ctx, snapshot.ID), k.DropTable(ctx, "t"), k.Unname(ctx, "block"), k.ClearMaster(ctx)); err != nil {
-				t.Errorf("format %d: %v", format, err)
-			}
-			if d := testcluster.Must[*message.Directory](t)(k.Decided(ctx)); len(d.Snapshots)+len(d.Tables)+len(d.Names) != 0 {
-				t.Errorf("format %d: left are %v, %v and %v", format, d.Snapshots, d.Tables, d.Names)
-			}
+		a, ctx := newKeyedAPI(t), t.Context()
+		k := a.Nodes[0].Heap().Idempotent(message.ClientID{1})
+		table := message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(`"int"`)}}
+		if err := k.Name(ctx, "block", testcluster.Must[message.Allocation](t)(k.Malloc(ctx, 8)).Address); err != nil {
+			t.Fatal(err)
+		}
+		testcluster.Must[message.Table](t)(k.MakeTable(ctx, table))
+		for _, key := range []string{"a", "b"} {
+			testcluster.Must[client.TableRow](t)(k.TableLoad(ctx, "t", key, strings.NewReader("1"), client.AnyVersion))
+			testcluster.Must[message.Tag](t)(k.WriteRegister(ctx, 1, []byte(key)))
+		}
+		a.Do(t, "GET /v1/tables/t/a", "GET /v1/tables/t/b", "GET /v1/memory/block")
+		snapshot := testcluster.Must[client.CreatedSnapshot](t)(k.Snap(ctx, ""))
+		if err := errors.Join(k.DropSnapshot(ctx, snapshot.ID), k.DropTable(ctx, "t"), k.Unname(ctx, "block"), k.ClearMaster(ctx)); err != nil {
+			t.Error(err)
+		}
+		if d := testcluster.Must[*message.Directory](t)(k.Decided(ctx)); len(d.Snapshots)+len(d.Tables)+len(d.Names) != 0 {
+			t.Errorf("left are %v, %v and %v", d.Snapshots, d.Tables, d.Names)
 		}
 	})
 }
@@ -381,7 +345,7 @@ func TestIdempotentHeapAcceptsEveryChange(t *testing.T) {
 // The first attempt has begun the drop, and another client finishes it and creates the table again.
 func TestRetriedDropSparesTheNextTable(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		h := c.Dial(0)
 		makeTable(ctx, t, h, "t")
 		interrupted, cancel := context.WithCancel(ctx)

@@ -87,7 +87,7 @@ func TestNodesRemoveTheLeftoversOfModules(t *testing.T) {
 // An upload may take any time while it makes progress. One that pauses for too long fails, and lists no broken module.
 func TestSlowUploadOfAModule(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		_, c := startNode(t, message.LatestFormat, 1)
+		_, c := startNode(t, 1)
 		ctx, h, slow := t.Context(), c.Dial(0), c.Dial(0)
 		module := paddedModule(6)
 

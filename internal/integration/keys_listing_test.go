@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
@@ -20,9 +19,9 @@ import (
 )
 
 // startNode starts one node that owns several companies, and returns it with the test's context.
-func startNode(t *testing.T, format, companies int) (context.Context, *testcluster.Cluster) {
+func startNode(t *testing.T, companies int) (context.Context, *testcluster.Cluster) {
 	t.Helper()
-	c := testcluster.New(t, 1, testcluster.Format(format), testcluster.Companies(companies))
+	c := testcluster.New(t, 1, testcluster.Companies(companies))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return ctx, c
@@ -83,16 +82,12 @@ func (s keyStore) move(ctx context.Context, h *client.Heap, from, to string) err
 func TestListingUnderSteadyTransactions(t *testing.T) {
 	t.Parallel()
 	const writers, listings = 12, 25
-	for _, kind := range []string{"table", "format 5", "cluster", message.PagerLive} {
+	for _, kind := range []string{"table", "cluster", message.PagerLive} {
 		testcluster.Subtest(t, kind, func(t *testing.T) {
-			format := directory.Latest
-			if kind == "format 5" {
-				format = 5
-			}
-			ctx, c := startNode(t, format, 4)
+			ctx, c := startNode(t, 4)
 			h := c.Dial(0)
 			store := tableStore(h.Heap, "s")
-			if kind == "table" || kind == "format 5" {
+			if kind == "table" {
 				makeTable(ctx, t, h, "s")
 			} else {
 				testcluster.Must[message.Table](t)(h.MakeNamespace(ctx, "s", message.Pager{Kind: kind}))
@@ -150,7 +145,7 @@ func onRequests(h *client.Conn, f func(m *message.Message)) {
 // Writes outside the page do not make a listing take locks.
 func TestListingOfAQuietPageWritesNothing(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 3)
+		ctx, c := startNode(t, 3)
 		h, writer := c.Dial(0), c.Dial(0)
 		makeTable(ctx, t, writer, "s")
 		store := tableStore(writer.Heap, "s")
@@ -174,7 +169,7 @@ func TestListingOfAQuietPageWritesNothing(t *testing.T) {
 // A listing that has lost a lock starts again, and leaves no lock behind.
 func TestListingNoticesAnExpiredLock(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
+		ctx, c := startNode(t, 2)
 		h, writer := c.Dial(0), c.Dial(0)
 		makeTable(ctx, t, writer, "s")
 		store := tableStore(writer.Heap, "s")
@@ -216,7 +211,7 @@ func TestListingNoticesAnExpiredLock(t *testing.T) {
 // A listing finishes although a key on its page expires before every validation.
 func TestListingUnderSteadyExpiry(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
+		ctx, c := startNode(t, 2)
 		h, writer := c.Dial(0), c.Dial(0)
 		makeTable(ctx, t, writer, "s")
 		const keys = 20
@@ -241,7 +236,7 @@ func TestListingUnderSteadyExpiry(t *testing.T) {
 func TestListingOfLargeBusyPages(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		for _, companies := range []int{1, 2} {
-			ctx, c := startNode(t, directory.Latest, companies)
+			ctx, c := startNode(t, companies)
 			h, writer := c.Dial(0), c.Dial(0)
 			makeTable(ctx, t, writer, "s")
 			store := tableStore(writer.Heap, "s")
@@ -278,7 +273,7 @@ func TestListingOfLargeBusyPages(t *testing.T) {
 // A transaction that has removed a whole page still lists the keys after it.
 func TestListingInATransactionSkipsItsRemovals(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		h := c.Dial(0)
 		makeTable(ctx, t, h, "s")
 		store := tableStore(h.Heap, "s")

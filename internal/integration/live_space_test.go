@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -31,35 +30,32 @@ func loggedDocuments(ctx context.Context, t *testing.T, heap *client.Heap) int {
 
 // A full company refuses changes of live documents, and stores all that it has acknowledged before: DOCUMENTS3.
 func TestLiveWritesInAFullHeap(t *testing.T) {
-	t.Parallel()
-	for _, format := range []int{5, directory.Latest} {
-		testcluster.Subtest(t, fmt.Sprint("format ", format), func(t *testing.T) {
-			h, ctx := testcluster.NewSmallLive(t, testcluster.Format(format))
-			heap := h.Nodes[0].Heap()
-			spare := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 2<<20))
-			testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(ctx, heap))
-			if err := putLarge(ctx, heap, "cursors/refused"); message.CodeOf(err) != message.OutOfMemory {
-				t.Errorf("a write to a full heap: %v", err)
-			}
-			if err := heap.Free(ctx, spare.Address); err != nil {
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.NewSmallLive(t)
+		heap := h.Nodes[0].Heap()
+		spare := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 2<<20))
+		testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(ctx, heap))
+		if err := putLarge(ctx, heap, "cursors/refused"); message.CodeOf(err) != message.OutOfMemory {
+			t.Errorf("a write to a full heap: %v", err)
+		}
+		if err := heap.Free(ctx, spare.Address); err != nil {
+			t.Fatal(err)
+		}
+		acknowledged := 0
+		for i := range 40 {
+			if err := putLarge(ctx, heap, fmt.Sprint("cursors/d", i)); err == nil {
+				acknowledged++
+			} else if message.CodeOf(err) != message.OutOfMemory {
 				t.Fatal(err)
 			}
-			acknowledged := 0
-			for i := range 40 {
-				if err := putLarge(ctx, heap, fmt.Sprint("cursors/d", i)); err == nil {
-					acknowledged++
-				} else if message.CodeOf(err) != message.OutOfMemory {
-					t.Fatal(err)
-				}
-			}
-			if logged := loggedDocuments(ctx, t, heap); logged != acknowledged || logged < 15 {
-				t.Errorf("%d documents were acknowledged, and the log has %d", acknowledged, logged)
-			}
-			if err := heap.DropDocument(ctx, "cursors/d0", client.AnyVersion); err != nil {
-				t.Errorf("a removal from a full heap: %v", err)
-			}
-		})
-	}
+		}
+		if logged := loggedDocuments(ctx, t, heap); logged != acknowledged || logged < 15 {
+			t.Errorf("%d documents were acknowledged, and the log has %d", acknowledged, logged)
+		}
+		if err := heap.DropDocument(ctx, "cursors/d0", client.AnyVersion); err != nil {
+			t.Errorf("a removal from a full heap: %v", err)
+		}
+	})
 }
 
 // Allocations cannot take the space that an acknowledged document needs before it is written back: DOCUMENTS3.

@@ -294,7 +294,7 @@ func TestLocks(t *testing.T) {
 
 func TestLocksOnFullHeap(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c, ctx := testcluster.NewSmallLive(t, testcluster.Format(message.LockReserveFormat-1))
+		c, ctx := testcluster.NewSmallLive(t)
 		h := c.Heap()
 		token := acquire(t, h, "kept")
 		for size := uint64(1 << 20); size > 0; {
@@ -311,18 +311,6 @@ func TestLocksOnFullHeap(t *testing.T) {
 		}
 		check(t, h.RenewLock(ctx, "kept", token, time.Hour))
 		check(t, h.ReleaseLock(ctx, "kept", token))
-	})
-}
-
-func TestLocksNeedFormat6(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		h := testcluster.New(t, 1, testcluster.Format(5)).Heap()
-		_, err := h.Lock(t.Context(), "x", longLock)
-		for _, err := range []error{err, h.RenewLock(t.Context(), "x", 1, 0), h.ReleaseLock(t.Context(), "x", 1)} {
-			if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "upgrade") {
-				t.Errorf("got %v, want unsupported", err)
-			}
-		}
 	})
 }
 

@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 func TestMakeBlock(t *testing.T) {
-	inBothFormats(t, func(c *nameTest) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t)
 		o := client.MallocOptions{Name: "visits"}
 		var creators sync.WaitGroup
 		var creations atomic.Int32
@@ -28,22 +30,22 @@ func TestMakeBlock(t *testing.T) {
 					_, err = c.heap.FetchAdd(c.ctx, x.Address, 1)
 				}
 				if err != nil {
-					c.t.Error(err)
+					t.Error(err)
 				}
 			})
 		}
 		creators.Wait()
 		all := c.Allocated(c.ctx, c.Any())
 		if len(all) != 1 || creations.Load() != 1 {
-			c.t.Fatalf("%d creations left %v", creations.Load(), all)
+			t.Fatalf("%d creations left %v", creations.Load(), all)
 		}
 		if n, err := c.heap.FetchAdd(c.ctx, all[0], 0); n != 6 {
-			c.t.Errorf("the block counts %d of 6 creators: %v", n, err)
+			t.Errorf("the block counts %d of 6 creators: %v", n, err)
 		}
 		for size, acks := range map[uint64]message.Acks{16: message.AcksDefault, 8: message.AcksAll} {
 			o.Acks = acks
 			if _, _, err := c.heap.MakeBlock(c.ctx, size, o); message.CodeOf(err) != message.Taken {
-				c.t.Errorf("%d bytes with %+v: %v", size, o, err)
+				t.Errorf("%d bytes with %+v: %v", size, o, err)
 			}
 		}
 	})

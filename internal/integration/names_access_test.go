@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -74,7 +73,7 @@ func TestRequestsByNameSpareTheNextAllocation(t *testing.T) {
 		"DELETE /v1/allocations/x",
 	}
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		other := c.Dial(1)
 		for i, request := range requests {
 			for j, headers := range [][]string{nil, {fmt.Sprint("Idempotency-Key: k", i)}} {
@@ -100,7 +99,7 @@ func TestRequestsByNameSpareTheNextAllocation(t *testing.T) {
 
 func TestRenamingByNameSparesTheNextAllocation(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		a, other := c.malloc(1, "x"), c.Dial(1)
 		afterLookup(c.heap, func() { c.replace(other, a) })
 		if w := c.Send(0, `PUT /v1/names/y {"address":"x"}`); w.Code != http.StatusConflict {
@@ -112,7 +111,7 @@ func TestRenamingByNameSparesTheNextAllocation(t *testing.T) {
 
 func TestSlowUploadByName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		a := c.malloc(1, "upload")
 
 		body, upload := io.Pipe()
@@ -138,7 +137,7 @@ func TestSlowUploadByName(t *testing.T) {
 // A retry gets the address that the first attempt found. It must repeat that attempt's answer, and write nothing else.
 func TestKeyedRetryByName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		applied, unsent := c.malloc(1, "applied"), c.malloc(2, "unsent")
 		const write = "PUT /v1/memory/applied hello"
 		first := c.Send(0, write, "Idempotency-Key: a").Body.String()
@@ -159,50 +158,9 @@ func TestKeyedRetryByName(t *testing.T) {
 	})
 }
 
-// A lookup that was stored before the upgrade has only an address.
-func TestKeyedRetryByNameAcrossTheUpgrade(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, message.AccessByNameFormat-1)
-		a := c.malloc(1, "x")
-		const add = `POST /v1/memory/x/add {"delta":1}`
-		first := c.Send(0, add, "Idempotency-Key: a").Body.String()
-		ok(c.Dial(0).Control.Upgrade(c.ctx))(t)
-		if again := c.Send(1, add, "Idempotency-Key: a").Body.String(); again != first {
-			t.Errorf("the retry returned %s, want the first answer, %s", again, first)
-		}
-		c.expectContent(a, []byte{1, 0})
-	})
-}
-
-// Neither the nodes' own clients nor a connected one have a reason to read the directory again.
-func TestUpgradeTurnsTheChecksOn(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, message.AccessByNameFormat-1)
-		a, connected := c.malloc(1, "x"), c.Dial(1)
-		clients := []*client.Heap{connected.Heap, c.Nodes[0].Heap(), c.Nodes[1].Heap(), c.Nodes[2].Heap()}
-		c.resolves("x", a)
-		ok(connected.Named(c.ctx, "x"))(t)
-		ok(c.Dial(0).Control.Upgrade(c.ctx))(t)
-
-		var slow []context.Context
-		for _, h := range clients {
-			ctx := client.WithRestoreFence(c.ctx)
-			ok(h.Named(ctx, "x"))(t)
-			slow = append(slow, ctx)
-		}
-		c.replace(c.Dial(2), a)
-
-		for i, h := range clients {
-			_, err := h.WriteAt(slow[i], []byte("hello"), a)
-			c.expect(message.NotAllocated, err)
-		}
-		c.expectContent(a, ledger)
-	})
-}
-
 func TestOffsetStaysInTheLabeledAllocation(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest, testcluster.Companies(1))
+		c := newNameTest(t, testcluster.Companies(1))
 		hole, neighbor := c.malloc(1, ""), c.malloc(2, "")
 		check(t, c.heap.Free(c.ctx, hole))
 		for _, change := range []string{`{"write":{"address":"new+64","value":"hello"}}`, `{"free":{"address":"new+64"}}`} {
@@ -218,7 +176,7 @@ func TestOffsetStaysInTheLabeledAllocation(t *testing.T) {
 
 func TestLeaseHolderChecksNames(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest, writeBack)
+		c := newNameTest(t, writeBack)
 		a := c.malloc(1, "x")
 
 		ok(c.heap.Lease(c.ctx, a, "w", 20*time.Second))(t)
@@ -242,7 +200,7 @@ func TestLeaseHolderChecksNames(t *testing.T) {
 // The client has the block list of the successor, so nothing would lead its requests to the company that knows the name.
 func TestSpanningAllocationByName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		old := allocateSpanning(t, c.heap)
 		check(t, c.heap.Name(c.ctx, "x", old.Address))
 		tail := old.Address + message.Addr(old.Size) - 64
@@ -280,7 +238,7 @@ func TestSpanningAllocationByName(t *testing.T) {
 // Each command of the shell has its own lookups, and the commit comes later.
 func TestSessionByName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		a := c.malloc(1, "x")
 		session := ok(c.heap.Begin(c.ctx))(t)
 		command := client.WithRestoreFence(c.ctx)
@@ -296,7 +254,7 @@ func TestSessionByName(t *testing.T) {
 // A batch has the most names that HTTP allows, and only the element of the freed one fails.
 func TestBatchOfManyNames(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		ctx := client.WithRestoreFence(c.ctx)
 		writes := make([]client.Range, 1000)
 		for i := range writes {
@@ -320,7 +278,7 @@ func TestBatchOfManyNames(t *testing.T) {
 
 func TestOffsetStaysInTheNamedAllocation(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		a, neighbor := c.malloc(1, "x"), c.malloc(2, "")
 		if neighbor != a+64 {
 			t.Fatalf("the second allocation is at %s, want %s", neighbor, a+64)
@@ -347,7 +305,7 @@ func TestOffsetStaysInTheNamedAllocation(t *testing.T) {
 // A program may keep one context for several operations. What it has done to a name itself must not make its later calls fail.
 func TestOwnChangesEndTheChecks(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		ctx := client.WithRestoreFence(c.ctx)
 		write := func(ctx context.Context, a message.Addr) { ok(c.heap.WriteAt(ctx, ledger, a))(t) }
 

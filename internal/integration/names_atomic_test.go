@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -26,19 +25,11 @@ type nameTest struct {
 	heap *client.Heap
 }
 
-func newNameTest(t *testing.T, format int, change ...func(*message.Settings)) *nameTest {
-	h := testcluster.NewAPI(t, 3, append(change, testcluster.Format(format))...)
+func newNameTest(t *testing.T, options ...testcluster.Option) *nameTest {
+	h := testcluster.NewAPI(t, 3, options...)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
 	return &nameTest{h, t, ctx, h.Nodes[0].Heap()}
-}
-
-// inBothFormats runs a test in a cluster of format 5 and in one of the latest format.
-func inBothFormats(t *testing.T, test func(*nameTest)) {
-	t.Parallel()
-	for _, format := range []int{5, directory.Latest} {
-		testcluster.Subtest(t, fmt.Sprint("format", format), func(t *testing.T) { test(newNameTest(t, format)) })
-	}
 }
 
 func (c *nameTest) expect(want message.Code, err error) {
@@ -90,12 +81,13 @@ func (c *nameTest) request(node message.NodeID, key, method, path, body string) 
 }
 
 func TestRepeatedNamedMallocOverHTTP(t *testing.T) {
-	inBothFormats(t, func(c *nameTest) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t)
 		malloc := func(node message.NodeID, key string, want int) message.Addr {
-			c.t.Helper()
+			t.Helper()
 			status, a := c.request(node, key, "POST", "/v1/malloc", `{"size":64,"name":"lock"}`)
 			if status != want {
-				c.t.Fatalf("the request with key %s got %d, want %d", key, status, want)
+				t.Fatalf("the request with key %s got %d, want %d", key, status, want)
 			}
 			return a
 		}
@@ -108,10 +100,10 @@ func TestRepeatedNamedMallocOverHTTP(t *testing.T) {
 		c.expect(message.Done, c.heap.Free(c.ctx, lock))
 		malloc(2, "loser", http.StatusConflict)
 		if reused := c.malloc(2, ""); reused != lock {
-			c.t.Fatalf("%s was not reused; the next allocation is at %s", lock, reused)
+			t.Fatalf("%s was not reused; the next allocation is at %s", lock, reused)
 		}
 		if again := malloc(1, "winner", http.StatusCreated); again != lock {
-			c.t.Errorf("the repetition returned %s, want %s", again, lock)
+			t.Errorf("the repetition returned %s, want %s", again, lock)
 		}
 		c.resolves("lock", 0)
 		c.allocated(lock, other)
@@ -119,10 +111,11 @@ func TestRepeatedNamedMallocOverHTTP(t *testing.T) {
 }
 
 func TestRepeatedNamedMallocInGo(t *testing.T) {
-	inBothFormats(t, func(c *nameTest) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t)
 		first := c.malloc(1, "config")
 		if again := c.malloc(1, "config"); again != first {
-			c.t.Errorf("the repetition returned %s, want %s", again, first)
+			t.Errorf("the repetition returned %s, want %s", again, first)
 		}
 		for range 2 { // the name is free the second time
 			_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, "config")
@@ -135,7 +128,8 @@ func TestRepeatedNamedMallocInGo(t *testing.T) {
 }
 
 func TestRepeatedFreeKeepsALaterName(t *testing.T) {
-	inBothFormats(t, func(c *nameTest) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t)
 		for i, free := range []func(*client.Heap, message.Addr) error{
 			func(h *client.Heap, a message.Addr) error { return h.Free(c.ctx, a) },
 			func(h *client.Heap, a message.Addr) error {
@@ -148,7 +142,7 @@ func TestRepeatedFreeKeepsALaterName(t *testing.T) {
 			c.expect(message.Done, free(c.heap.Idempotent(message.ClientID{key + 2}), a))
 			c.resolves("first", 0)
 			if reused := c.malloc(key+3, later); reused != a {
-				c.t.Fatalf("%s was not reused; the next allocation is at %s", a, reused)
+				t.Fatalf("%s was not reused; the next allocation is at %s", a, reused)
 			}
 			c.expect(message.Done, free(c.Nodes[1].Heap().Idempotent(message.ClientID{key + 2}), a))
 			c.resolves(later, a)
@@ -158,7 +152,7 @@ func TestRepeatedFreeKeepsALaterName(t *testing.T) {
 
 func TestSlowFreeByNameKeepsTheNextAllocation(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		a := c.malloc(1, "first")
 		slow := client.WithRestoreFence(c.ctx)
 		testcluster.Must[message.Addr](t)(c.heap.Named(slow, "first"))
@@ -172,23 +166,24 @@ func TestSlowFreeByNameKeepsTheNextAllocation(t *testing.T) {
 }
 
 func TestNamesInTransactions(t *testing.T) {
-	inBothFormats(t, func(c *nameTest) {
-		words := fixture.NewCounters(c.ctx, c.t, c.heap)
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t)
+		words := fixture.NewCounters(c.ctx, t, c.heap)
 		slices.Sort(words)
 		// The named block is in the transaction's only company, in its home company, and in another participant.
 		for i, row := range []struct{ block, word message.Addr }{{c.malloc(1, ""), words[0]}, {c.malloc(2, ""), words[1]}, {words[2], words[0]}} {
 			name := fmt.Sprint("block", i)
 			c.expect(message.Done, c.heap.Name(c.ctx, name, row.block))
-			epoch := testcluster.Must[*message.Directory](c.t)(c.heap.Decided(c.ctx)).Epoch
+			epoch := testcluster.Must[*message.Directory](t)(c.heap.Decided(c.ctx)).Epoch
 			_, _, err := c.Nodes[1].Heap().Transact(c.ctx, client.Transaction{
 				If: []client.TxCheck{{Address: row.word, Data: []byte("other")}},
 				Do: []client.TxChange{{Kind: client.TxFree, Address: row.block}}})
 			if !errors.As(err, new(*client.FailedCheck)) {
-				c.t.Fatalf("%s: got %v, want a failed check", name, err)
+				t.Fatalf("%s: got %v, want a failed check", name, err)
 			}
 			c.resolves(name, row.block)
-			if now := testcluster.Must[*message.Directory](c.t)(c.heap.Decided(c.ctx)).Epoch; now != epoch {
-				c.t.Errorf("%s: the aborted transaction changed the directory %d times", name, now-epoch)
+			if now := testcluster.Must[*message.Directory](t)(c.heap.Decided(c.ctx)).Epoch; now != epoch {
+				t.Errorf("%s: the aborted transaction changed the directory %d times", name, now-epoch)
 			}
 			c.expect(message.Done, c.Nodes[2].Heap().Atomically(c.ctx, func(tx *client.Tx) error {
 				return errors.Join(tx.Add(row.word, 1), tx.Free(row.block))
@@ -201,7 +196,7 @@ func TestNamesInTransactions(t *testing.T) {
 // Each allocation in this test is created with a name, so in every snapshot the names and the allocations must match.
 func TestSnapshotsHaveTheNamesOfTheirInstant(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		busy, stop := context.WithCancel(c.ctx)
 		var wg sync.WaitGroup
 		defer wg.Wait()
@@ -241,7 +236,7 @@ func TestSnapshotsHaveTheNamesOfTheirInstant(t *testing.T) {
 // Each request is repeated after its name has been given to another allocation.
 func TestRepeatedRequestsByName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		send := func(node message.NodeID, method, path, body string, want int) {
 			c.t.Helper()
 			if status, _ := c.request(node, "key", method, path, body); status != want {

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
@@ -56,7 +55,7 @@ func (c *nameTest) directory() *message.Directory {
 // One cluster with more names than the directory lists, and than one page holds, goes through everything that uses names.
 func TestMoreNamesThanTheDirectoryLists(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		all := c.create(message.MaxNameBatch + 100)
 		c.lists(all)
 		d := c.directory()
@@ -70,7 +69,6 @@ func TestMoreNamesThanTheDirectoryLists(t *testing.T) {
 			t.Errorf("the names of the addresses are %v", got)
 		}
 		c.listsOverHTTP(all)
-		c.olderClient(c.malloc(1, ""))
 
 		snapshot := testcluster.Must[client.CreatedSnapshot](t)(c.heap.Snap(c.ctx, "")).ID
 		testcluster.Must[uint64](t)(c.heap.WriteAt(c.ctx, []byte("new"), freed.Address))
@@ -114,10 +112,10 @@ func TestMoreNamesThanTheDirectoryLists(t *testing.T) {
 		_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, renamed.Name)
 		c.expect(message.Taken, err)
 		if !slices.Equal(c.directory().Names, listed) {
-			t.Error("the restore has changed which names older clients see")
+			t.Error("the restore has changed which names the directory lists")
 		}
 
-		other := newNameTest(t, directory.Latest)
+		other := newNameTest(t)
 		testcluster.Must[client.SnapFile](t)(other.heap.LoadSnapshot(c.ctx, &file, nil))
 		testcluster.Must[client.Restored](t)(other.heap.Restore(c.ctx, snapshot))
 		other.lists(all)
@@ -144,20 +142,10 @@ func (c *nameTest) listsOverHTTP(want []message.Name) {
 	}
 }
 
-// olderClient checks that a client of format 5 is refused what it would get wrong: a name that it could not see, and a snapshot.
-func (c *nameTest) olderClient(unnamed message.Addr) {
-	c.t.Helper()
-	name, keep := message.New(message.NAME), message.New(message.KEEP)
-	name.Data = message.JSON(message.Name{Name: "old", Address: unnamed})
-	keep.Data = message.JSON(message.Snapshot{ID: strings.Repeat("0", 64)})
-	c.expect(message.OutOfMemory, testcluster.Must[*message.Message](c.t)(c.heap.Forward(c.ctx, 0, name)).Err())
-	c.expect(message.Unsupported, testcluster.Must[*message.Message](c.t)(c.heap.Forward(c.ctx, 0, keep)).Err())
-}
-
 // After a recovery, the directory loads the names of the survivor.
 func TestNamesAfterRecovery(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		kept := c.malloc(1, "kept")
 		c.resolves("kept", kept)
 		// Every owner must have the name, because any of them may be the survivor.
@@ -183,7 +171,7 @@ func TestNamesAfterRecovery(t *testing.T) {
 
 func TestOneOfManyRemovesAName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		a := c.malloc(1, "lock")
 		c.resolves("lock", a)
 		var wg sync.WaitGroup

@@ -1,13 +1,11 @@
 package integration_test
 
 import (
-	"bytes"
 	"slices"
 	"sync"
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
@@ -43,7 +41,7 @@ func (c *nameTest) logOnly(m *message.Message) (a *message.Message) {
 
 func TestLeadersFinishInterruptedNames(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		prepare := func(key byte) message.Addr {
 			m := message.New(message.MALLOC)
 			m.Client, m.Seq, m.Low, m.Size, m.Data = message.ClientID{key}, 1, 1, 64, []byte("lock")
@@ -80,7 +78,7 @@ func TestLeadersFinishInterruptedNames(t *testing.T) {
 
 func TestOneOfManyGetsAName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest)
+		c := newNameTest(t)
 		var wg sync.WaitGroup
 		var won [30]message.Addr
 		for i := range won {
@@ -107,7 +105,7 @@ func TestOneOfManyGetsAName(t *testing.T) {
 
 func TestNamesOfEveryKindOfAllocation(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, directory.Latest, func(s *message.Settings) { s.Runs = 64 })
+		c := newNameTest(t, func(s *message.Settings) { s.Runs = 64 })
 		capacity := testcluster.Must[*message.Directory](t)(c.heap.Directory(c.ctx)).Companies[1].Capacity
 		large := testcluster.Must[message.Allocation](t)(c.heap.MallocWith(c.ctx, capacity+message.PageSize, client.MallocOptions{Name: "large", Acks: message.AcksAll}))
 		if len(large.Blocks) < 2 {
@@ -131,50 +129,10 @@ func TestNamesOfEveryKindOfAllocation(t *testing.T) {
 	})
 }
 
-// Names from format 5 survive an upgrade and a restore, and end with their allocations afterwards.
-func TestNamesAcrossUpgradeAndRestore(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, 5)
-		old, freed := c.malloc(1, "old"), c.malloc(2, "freed")
-		_, err := c.heap.Idempotent(message.ClientID{3}).MallocNamed(c.ctx, 64, "old")
-		c.expect(message.Taken, err)
-		c.expect(message.Done, c.heap.SetName(c.ctx, message.Name{Name: "dangling", Address: old + 1<<20}, false))
-		format5 := testcluster.Must[client.CreatedSnapshot](t)(c.heap.Snap(c.ctx, "")).ID
-		other := newNameTest(t, 5)
-
-		testcluster.Must[int](t)(c.Nodes[1].Heap().Raise(c.ctx))
-		c.expect(message.Done, c.heap.Free(c.ctx, freed))
-		c.resolves("freed", 0)
-		c.resolves("old", old)
-		c.purged("dangling")
-		_, err = c.heap.Idempotent(message.ClientID{3}).MallocNamed(c.ctx, 64, "old")
-		c.expect(message.Taken, err) // repeated across the upgrade
-		young := c.malloc(4, "young")
-
-		var file bytes.Buffer
-		format6 := testcluster.Must[client.CreatedSnapshot](t)(c.heap.Snap(c.ctx, "")).ID
-		testcluster.Must[client.SnapFile](t)(c.heap.SaveSnapshot(c.ctx, &file, format6, "", nil))
-		testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, format5))
-		c.resolves("young", 0)
-		c.resolves("freed", freed)
-		c.expect(message.Done, c.heap.Atomically(c.ctx, func(tx *client.Tx) error { return tx.Free(old) }))
-		c.resolves("old", 0)
-
-		testcluster.Must[client.SnapFile](t)(other.heap.LoadSnapshot(c.ctx, &file, nil))
-		_, err = other.heap.Restore(c.ctx, format6)
-		c.expect(message.Unsupported, err)
-		testcluster.Must[int](t)(other.heap.Raise(c.ctx))
-		testcluster.Must[client.Restored](t)(other.heap.Restore(c.ctx, format6))
-		other.resolves("old", old)
-		other.resolves("young", young)
-		c.expect(message.Done, other.heap.Free(c.ctx, young))
-		other.resolves("young", 0)
-	})
-}
-
 // On a full heap a taken name is still reported as taken, and a refused request leaves the name free.
 func TestNamesOnAFullHeap(t *testing.T) {
-	inBothFormats(t, func(c *nameTest) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t)
 		lock := c.malloc(1, "lock")
 		const tooMuch = 1 << 32
 		_, err := c.heap.MallocNamed(c.ctx, tooMuch, "lock")
@@ -185,20 +143,5 @@ func TestNamesOnAFullHeap(t *testing.T) {
 		}
 		c.resolves("large", 0)
 		c.allocated(lock)
-	})
-}
-
-// A batch that frees an allocation ends its name, also before the leader has converted the names of format 5.
-func TestBatchOfFreesEndsNamesFromFormat5(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := newNameTest(t, 5)
-		named := c.malloc(1, "old")
-		format5 := testcluster.Must[client.CreatedSnapshot](t)(c.heap.Snap(c.ctx, "")).ID
-		testcluster.Must[int](t)(c.Nodes[1].Heap().Raise(c.ctx))
-		for range 2 {
-			c.expect(message.Done, c.heap.FreeBatch(c.ctx, []message.Addr{named}))
-			c.resolves("old", 0)
-			testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, format5))
-		}
 	})
 }

@@ -125,35 +125,6 @@ func putMegabytes(t *testing.T, h *client.Conn, megabytes int) {
 	}
 }
 
-// An older owner could not decode the entry.
-func TestLargerPartsNeedAnUpgrade(t *testing.T) {
-	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
-		a := ok(h.Malloc(t.Context(), 8))(t).Address
-		m := message.New(message.CHANGE)
-		m.Data = bytes.Repeat(message.AppendItem(nil, &message.Item{Kind: message.AddWord, Address: a, Value: 1}), message.MaxTxItems+1)
-		reply := ok(c.Heap().Forward(t.Context(), 1, m))(t)
-		if reply.Status != message.Unsupported || !strings.Contains(reply.Text, "upgrade") {
-			t.Errorf("the reply is %s %q, want Unsupported, with the advice to upgrade", reply.Status, reply.Text)
-		}
-	}, testcluster.Format(message.HostPackingFormat-1))
-}
-
-// A released client enforces the guaranteed size in each company by itself, so its tables must stay spread.
-func TestTableOfAReleasedClientIsNotPackedByHosts(t *testing.T) {
-	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
-		check(t, h.Change(t.Context(), message.TABLEADD, message.Table{
-			Name:      "t",
-			ID:        "0123456789abcdef",
-			Key:       "text",
-			Types:     []json.RawMessage{[]byte(`"int"`)},
-			Companies: message.PackTable,
-		}))
-		if got := ok(h.Decided(t.Context()))(t).Table("t").Placement().Companies; len(got) != 5 {
-			t.Errorf("the table is in %v, want it in all five companies", got)
-		}
-	})
-}
-
 // The test lowers the number of clients that a company remembers. Only the leader's entries can tell it its weight.
 func TestPackedCompanyRemembersTheRepliesOfFive(t *testing.T) {
 	const remembered = 8

@@ -486,13 +486,3 @@ func TestFullHeap(t *testing.T) {
 		s.push(p, "b", list("small"))
 	})
 }
-
-func TestOlderFormat(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := testcluster.New(t, 1, testcluster.Format(5))
-		_, err := c.Heap().MakeNamespace(t.Context(), "news", message.Pager{Kind: message.PagerCustom})
-		if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "upgrade") {
-			t.Error(err)
-		}
-	})
-}

@@ -23,13 +23,13 @@ type protectedCluster struct {
 	at message.Addr
 }
 
-func newProtectedCluster(t *testing.T, format int) protectedCluster {
+func newProtectedCluster(t *testing.T) protectedCluster {
 	tokens := [][]byte{tokenEntry("admin", ""), tokenEntry("read-write", "role:read-write"), tokenEntry("read-only", "role:read-only")}
 	line := func(s *message.Settings) { s.Topology = []message.Edge{{A: 0, B: 1}, {A: 1, B: 2}} }
 	c := protectedCluster{API: testcluster.Start(t, testcluster.Config{
 		Nodes:   3,
 		HTTP:    true,
-		Options: []testcluster.Option{testcluster.Format(format), testcluster.Companies(1), line},
+		Options: []testcluster.Option{testcluster.Companies(1), line},
 		Node:    func(cfg *node.Config) { cfg.Tokens, cfg.Guard = tokens, auth.NewGuard(tokens) },
 	}).API()}
 
@@ -104,17 +104,15 @@ var (
 )
 
 func TestLimitedRolesCannotAccessProtectedMemory(t *testing.T) {
-	for _, format := range []int{message.ScratchFormat, message.LatestFormat} {
-		testcluster.Subtest(t, fmt.Sprint("format ", format), func(t *testing.T) {
-			c := newProtectedCluster(t, format)
-			for id := range 3 {
-				for _, role := range []message.Access{message.ReadOnly, message.ReadWrite} {
-					c.refuses(t, id, role)
-				}
+	testcluster.Run(t, func(t *testing.T) {
+		c := newProtectedCluster(t)
+		for id := range 3 {
+			for _, role := range []message.Access{message.ReadOnly, message.ReadWrite} {
+				c.refuses(t, id, role)
 			}
-			c.isIntact(t)
-		})
-	}
+		}
+		c.isIntact(t)
+	})
 }
 
 func (c protectedCluster) refuses(t *testing.T, id int, role message.Access) {
@@ -132,7 +130,7 @@ func (c protectedCluster) refuses(t *testing.T, id int, role message.Access) {
 
 func TestAdminsAccessProtectedMemoryThroughEveryNode(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newProtectedCluster(t, message.LatestFormat)
+		c := newProtectedCluster(t)
 		for id := range 3 {
 			for _, request := range harmlessMemoryRequests {
 				if status, body := c.sendAs(id, message.Admin, request); status != http.StatusOK || strings.Contains(body, `"error"`) {
@@ -150,7 +148,7 @@ func TestAdminsAccessProtectedMemoryThroughEveryNode(t *testing.T) {
 // Every role may view the heap and read its snapshots.
 func TestViewsOmitProtectedMemory(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newProtectedCluster(t, message.LatestFormat)
+		c := newProtectedCluster(t)
 		admin := c.dialAs(0, message.Admin)
 		public := testcluster.Must[message.Allocation](t)(admin.Malloc(t.Context(), 16))
 		testcluster.Must[uint64](t)(admin.WriteAt(t.Context(), []byte("public"), public.Address))

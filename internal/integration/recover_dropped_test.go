@@ -20,10 +20,10 @@ import (
 // A replica that has missed a drop brings the keys back. The nodes free them, and nothing else (FENCE7).
 func TestRecoveryFreesTheKeysOfADroppedTable(t *testing.T) {
 	t.Parallel()
-	for name, format := range map[string]int{"format 6": 6, "recover": message.LatestFormat, "salvage": message.LatestFormat} {
+	for _, name := range []string{"recover", "salvage"} {
 		testcluster.Subtest(t, name, func(t *testing.T) {
 			const keys = 600 // more than one log entry deletes
-			c, ctx := testcluster.New(t, 5, testcluster.Companies(1), testcluster.Format(format)), t.Context()
+			c, ctx := testcluster.New(t, 5, testcluster.Companies(1)), t.Context()
 			d := testcluster.Must[*message.Directory](t)(c.Dial(0).Decided(ctx))
 			owners := d.Company(1).Owners
 			h := c.Dial(owners[0].Node)
@@ -100,7 +100,7 @@ func TestKeysOfAListedTableAreNotFreed(t *testing.T) {
 			c, ctx := testcluster.New(t, 1, testcluster.Companies(1)), t.Context()
 			h := c.Dial(0)
 			testcluster.Must[client.Imported](t)(h.ImportTable(ctx, "t", strings.NewReader("key,value\na,1\n"), client.ImportOptions{Create: true}))
-			saved := testcluster.Must[client.Snapped](t)(h.Snap(ctx, ""))
+			saved := testcluster.Must[client.CreatedSnapshot](t)(h.Snap(ctx, ""))
 			restore := func() {
 				if _, err := h.Restore(ctx, saved.ID); err != nil {
 					t.Fatal(err)

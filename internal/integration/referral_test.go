@@ -65,7 +65,7 @@ func TestKeyedAllocationAcrossARestoreHappensOnce(t *testing.T) {
 
 func TestKeyedAllocationAfterARollbackOfARestore(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, message.LatestFormat, 2)
+		ctx, c := startNode(t, 2)
 		rollBack, stale := copyData(t, c), c.Dial(0)
 		ok(stale.Restore(ctx, ok(stale.Snap(ctx, ""))(t).ID))(t)
 		rollBack()

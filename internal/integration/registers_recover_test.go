@@ -206,24 +206,15 @@ func TestRecoveringACompanyCoversRegisters(t *testing.T) {
 	}
 }
 
-func TestRegistersThatARecoveryLeavesAlone(t *testing.T) {
-	for _, x := range []struct {
-		name, want string
-		format     int
-		down       []message.NodeID
-	}{
-		{"an older format", "dmalloc snap salvage", 6, []message.NodeID{5, 6}},
-		{"another node is down", "run `recover registers`", 7, []message.NodeID{2, 5, 6}},
-	} {
-		testcluster.Subtest(t, x.name, func(t *testing.T) {
-			c := testcluster.New(t, 7, testcluster.Format(x.format))
-			c.Kill(x.down...)
-			if r := recoverEventually(t.Context(), c, 5).Registers; r == nil || !strings.Contains(r.Outcome(), x.want) {
-				t.Errorf("the plan for the registers is %+v", r)
-			}
-			if config := ok(c.Heap().RegisterMembers(t.Context()))(t); config.Epoch != 1 {
-				t.Errorf("the registers have changed: %+v", config)
-			}
-		})
-	}
+func TestRecoveryLeavesRegistersAloneWhileAnotherNodeIsDown(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 7)
+		c.Kill(2, 5, 6)
+		if r := recoverEventually(t.Context(), c, 5).Registers; r == nil || !strings.Contains(r.Outcome(), "run `recover registers`") {
+			t.Errorf("the plan for the registers is %+v", r)
+		}
+		if config := ok(c.Heap().RegisterMembers(t.Context()))(t); config.Epoch != 1 {
+			t.Errorf("the registers have changed: %+v", config)
+		}
+	})
 }

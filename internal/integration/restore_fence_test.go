@@ -11,7 +11,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/tables"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -44,59 +43,46 @@ func TestConnectedClientsFollowARestore(t *testing.T) {
 			return namespaceStore(h.Idempotent(message.ClientID{2}), "n").put(ctx, key)
 		},
 	}
-	for _, format := range []int{6, directory.Latest} {
-		testcluster.Subtest(t, message.IndexText(uint64(format)), func(t *testing.T) {
-			ctx, c := startNode(t, format, 2)
-			admin := c.Dial(0)
-			create := func() {
-				makeTable(ctx, t, admin, "t")
-				ok(admin.MakeNamespace(ctx, "n", message.Pager{}))(t)
-			}
-			create()
-			snapshot := ok(admin.Snap(ctx, ""))(t).ID
-			check(t, admin.DropTable(ctx, "t"))
-			check(t, admin.DropNamespace(ctx, "n"))
-			create()
-			stale := map[string]*client.Heap{}
-			for name := range writers {
-				stale[name] = c.Dial(0).Heap
-			}
-			reader, session := c.Dial(0), ok(admin.Begin(ctx))(t)
-			check(t, put(ok(session.Tx(ctx))(t), admin.Heap, "session"))
-			released := message.New(message.CHANGE) // without a fence, as released clients send it
-			admin.SetTrace(func(e client.Event) {
-				if e.Message != nil && e.Message.Op == message.CHANGE {
-					released.Company, released.Data = e.Message.Company, e.Message.Data
-				}
-			})
-			check(t, put(ctx, admin.Heap, "released"))
-			admin.SetTrace(nil)
-			ok(admin.Restore(ctx, snapshot))(t)
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, 2)
+		admin := c.Dial(0)
+		create := func() {
+			makeTable(ctx, t, admin, "t")
+			ok(admin.MakeNamespace(ctx, "n", message.Pager{}))(t)
+		}
+		create()
+		snapshot := ok(admin.Snap(ctx, ""))(t).ID
+		check(t, admin.DropTable(ctx, "t"))
+		check(t, admin.DropNamespace(ctx, "n"))
+		create()
+		stale := map[string]*client.Heap{}
+		for name := range writers {
+			stale[name] = c.Dial(0).Heap
+		}
+		reader, session := c.Dial(0), ok(admin.Begin(ctx))(t)
+		check(t, put(ok(session.Tx(ctx))(t), admin.Heap, "session"))
+		ok(admin.Restore(ctx, snapshot))(t)
 
-			for name, write := range writers {
-				if err := write(ctx, stale[name], string(message.JSON(len(name)))+name[len(name)-3:]); err != nil {
-					t.Errorf("%s: %v", name, err)
-				}
+		for name, write := range writers {
+			if err := write(ctx, stale[name], string(message.JSON(len(name)))+name[len(name)-3:]); err != nil {
+				t.Errorf("%s: %v", name, err)
 			}
-			if _, err := session.Commit(ctx); message.CodeOf(err) != message.Missing {
-				t.Errorf("a transaction from before the restore: %v, want missing", err)
+		}
+		if _, err := session.Commit(ctx); message.CodeOf(err) != message.Missing {
+			t.Errorf("a transaction from before the restore: %v, want missing", err)
+		}
+		for _, h := range []*client.Heap{reader.Heap, c.Dial(0).Heap} {
+			if rows, documents := ok(tableStore(h, "t").list(ctx))(t), ok(namespaceStore(h, "n").list(ctx))(t); len(rows) != 5 || len(documents) != 2 {
+				t.Errorf("after 5 puts and 2 documents, a client sees %q and %q", rows, documents)
 			}
-			if a := call(c.Nodes[0], released); a.Status != message.Missing {
-				t.Errorf("a put without a fence: %s, want missing", a.Status)
-			}
-			for _, h := range []*client.Heap{reader.Heap, c.Dial(0).Heap} {
-				if rows, documents := ok(tableStore(h, "t").list(ctx))(t), ok(namespaceStore(h, "n").list(ctx))(t); len(rows) != 5 || len(documents) != 2 {
-					t.Errorf("after 5 puts and 2 documents, a client sees %q and %q", rows, documents)
-				}
-			}
-		})
-	}
+		}
+	})
 }
 
 // After a restore, the same type number can mean another type.
 func TestRestoreReplacesATypeVersion(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		admin := c.Dial(0)
 		define := func(fields string) {
 			ok(admin.MakeTable(ctx, message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(`{"n":"int"` + fields + `}`)}}))(t)
@@ -120,7 +106,7 @@ func TestRestoreReplacesATypeVersion(t *testing.T) {
 // The address of a name belongs to another allocation after the restore.
 func TestRestoreBetweenLookupAndUse(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		admin, h := c.Dial(0), c.Dial(0)
 		a := ok(admin.MallocNamed(ctx, 8, "kept"))(t).Address
 		snapshot := ok(admin.Snap(ctx, ""))(t).ID
@@ -151,7 +137,7 @@ func (f interrupted) Read([]byte) (int, error) {
 func TestUploadThatLosesChunks(t *testing.T) {
 	for _, cause := range []string{"restore", "tidy", "slot move"} {
 		testcluster.Subtest(t, cause, func(t *testing.T) {
-			_, c := startNode(t, directory.Latest, 2)
+			_, c := startNode(t, 2)
 			ctx, admin, h := t.Context(), c.Dial(0), c.Dial(0)
 			files := ok(admin.MakeTable(ctx, message.Table{Name: "files", Key: "content", Types: []json.RawMessage{json.RawMessage(`"bytes"`)}}))(t)
 			snapshot := ok(admin.Snap(ctx, ""))(t).ID
@@ -183,7 +169,7 @@ func TestUploadThatLosesChunks(t *testing.T) {
 // The retry comes from a client that has not heard of the restore, and the table has been dropped since the first attempt.
 func TestStaleClientRepeatsAChangeOfADroppedTable(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		admin := c.Dial(0)
 		makeTable(ctx, t, admin, "t")
 		stale := c.Dial(0)
@@ -202,7 +188,7 @@ func TestStaleClientRepeatsAChangeOfADroppedTable(t *testing.T) {
 // Another client drops the table between its creation and the creator's next read of the directory.
 func TestTableIsDroppedWhileItIsCreated(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		h, other := c.Dial(0), c.Dial(0)
 		h.SetTrace(func(e client.Event) {
 			if e.Message != nil && e.Message.Op == message.DIRECTORY && ok(other.Decided(ctx))(t).Table("t") != nil {
@@ -216,7 +202,7 @@ func TestTableIsDroppedWhileItIsCreated(t *testing.T) {
 // A restore brings back the keys that a drop has deleted, just before the drop removes the table from the directory.
 func TestRestoreDuringADrop(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		admin, h := c.Dial(0), c.Dial(0)
 		makeTable(ctx, t, admin, "t")
 		snapshot := ok(admin.Snap(ctx, ""))(t).ID
@@ -246,7 +232,7 @@ func TestRestoreDuringADrop(t *testing.T) {
 // Another client creates a table whenever a restore has the owners write their data, which takes long in a large heap.
 func TestRestoreWhileTablesAreCreated(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		admin, other := c.Dial(0), c.Dial(0)
 		snapshot, created := ok(admin.Snap(ctx, ""))(t).ID, 0
 		admin.SetTrace(func(e client.Event) {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -30,8 +29,8 @@ func (o *tokenOrder) take(ctx context.Context, t *testing.T, h *client.Conn) {
 }
 
 // backupOfGeneration2 returns the backup of a cluster that was restored twice, and the tokens that it has issued since.
-func backupOfGeneration2(ctx context.Context, t *testing.T, format, keys int) (*bytes.Buffer, *tokenOrder) {
-	h, tokens := testcluster.New(t, 1, testcluster.Format(format)).Dial(0), new(tokenOrder)
+func backupOfGeneration2(ctx context.Context, t *testing.T, keys int) (*bytes.Buffer, *tokenOrder) {
+	h, tokens := testcluster.New(t, 1).Dial(0), new(tokenOrder)
 	makeTable(ctx, t, h, "t")
 	for i := range keys {
 		check(t, tableStore(h.Heap, "t").put(ctx, fmt.Sprint("k", i)))
@@ -51,7 +50,7 @@ func TestTokensGrowInAClusterBuiltFromABackup(t *testing.T) {
 		t.Run(fmt.Sprint(keys, " keys"), func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {
 				ctx := t.Context()
-				file, tokens := backupOfGeneration2(ctx, t, 7, keys)
+				file, tokens := backupOfGeneration2(ctx, t, keys)
 				h := testcluster.New(t, 1).Dial(0)
 				id := ok(h.LoadSnapshot(ctx, file, func(string) {}))(t).ID
 				for range 3 {
@@ -61,23 +60,4 @@ func TestTokensGrowInAClusterBuiltFromABackup(t *testing.T) {
 			})
 		})
 	}
-}
-
-// A cluster of format 7 cannot skip generations, so the backup leaves it with versions from a generation that it has yet to reach.
-func TestTokensGrowWhenVersionsAreAheadOfTheGeneration(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		ctx := t.Context()
-		file, _ := backupOfGeneration2(ctx, t, 7, 10)
-		c := testcluster.New(t, 5, testcluster.Format(7), testcluster.Companies(5), testcluster.ReplaceAfter(time.Hour))
-		h, tokens := c.Dial(0), new(tokenOrder)
-		undo := ok(h.Restore(ctx, ok(h.LoadSnapshot(ctx, file, func(string) {}))(t).ID))(t).Undo
-		tokens.take(ctx, t, h)
-		if _, err := h.Restore(ctx, undo.ID); message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "run `upgrade`") {
-			t.Fatalf("a restore that would repeat tokens: %v", err)
-		}
-		tokens.take(ctx, t, h)
-		ok(h.Raise(ctx))(t)
-		ok(h.Restore(ctx, undo.ID))(t) // this snapshot has no versions, so only the nodes know the generation to skip
-		tokens.take(ctx, t, h)
-	})
 }

@@ -23,7 +23,7 @@ func expectVerdictPart(t *testing.T, h *client.Conn, want string) {
 
 func TestKilledRestoreReleasesWrites(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c, ctx := testcluster.New(t, 3, testcluster.Format(7)), testContext(t)
+		c, ctx := testcluster.New(t, 3), testContext(t)
 		h := c.Dial(0)
 		x := ok(h.Malloc(ctx, 8))(t)
 		write := func(limit time.Duration) error {
@@ -74,13 +74,9 @@ func TestSlowRestoreSucceeds(t *testing.T) {
 
 // The nodes finish plain registers. For signed ones, the status asks for another restore.
 func TestKilledRestoreOfRegisters(t *testing.T) {
-	for _, x := range []struct {
-		format int
-		signed bool
-	}{{6, false}, {7, false}, {7, true}, {message.LatestFormat, false}, {message.LatestFormat, true}} {
-		testcluster.Subtest(t, fmt.Sprintf("%+v", x), func(t *testing.T) {
-			signed := x.signed
-			c := testcluster.New(t, 4, testcluster.Companies(1), testcluster.Format(x.format), func(s *message.Settings) {
+	for _, signed := range []bool{false, true} {
+		testcluster.Subtest(t, fmt.Sprint("signed ", signed), func(t *testing.T) {
+			c := testcluster.New(t, 4, testcluster.Companies(1), func(s *message.Settings) {
 				s.Signed, s.RegisterReplicas = signed, 4
 			})
 			h, ctx := c.Dial(0), testContext(t)

@@ -21,7 +21,6 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/tables"
 	"dmalloc/internal/command/multistep"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -235,7 +234,7 @@ func TestRestoreBetweenSteps(t *testing.T) {
 		}},
 	} {
 		testcluster.Subtest(t, command.name, func(t *testing.T) {
-			_, c := startNode(t, directory.Latest, 2)
+			_, c := startNode(t, 2)
 			ctx, x := t.Context(), &stepped{t: t, admin: c.Dial(0), h: c.Dial(0)}
 			var snapshots [3]string
 			for state := 1; state <= 2; state++ {
@@ -326,17 +325,19 @@ func TestRegistersOfOverlappingRestores(t *testing.T) {
 	for _, x := range []struct {
 		name   string
 		nodes  int
-		option testcluster.Option
+		signed bool
 		after  message.Op // the step of the slow restore after which the other one runs
 		last   string
 		want   message.Code
 	}{
-		{"before the commit", 1, testcluster.Format(directory.Latest), message.REGGET, "slow", message.Done},
-		{"after the commit", 1, testcluster.Format(7), message.RESTORE, "other", message.Done},
-		{"signed", 4, func(s *message.Settings) { s.Signed, s.RegisterReplicas = true, 4 }, message.RESTORE, "other", message.TooOld},
+		{"before the commit", 1, false, message.REGGET, "slow", message.Done},
+		{"after the commit", 1, false, message.RESTORE, "other", message.Done},
+		{"signed", 4, true, message.RESTORE, "other", message.TooOld},
 	} {
 		testcluster.Subtest(t, x.name, func(t *testing.T) {
-			c := testcluster.New(t, x.nodes, testcluster.Companies(1), x.option)
+			c := testcluster.New(t, x.nodes, testcluster.Companies(1), func(s *message.Settings) {
+				s.Signed, s.RegisterReplicas = x.signed, x.nodes
+			})
 			ctx, admin, slow := t.Context(), c.Dial(0), c.Dial(0)
 			snap := func(value string) string {
 				values{1: value}.write(ctx, t, admin.Heap)

@@ -493,17 +493,13 @@ func TestDemoReportsABlockThatItCannotFree(t *testing.T) {
 	})
 }
 
-func TestDemoDoesNotStart(t *testing.T) {
-	testcluster.Subtest(t, "in a full heap", func(t *testing.T) {
+func TestDemoDoesNotStartInAFullHeap(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
 		s := openDemoShell(t, newShellLauncher(t, 1, testcluster.Companies(1)), nil)
 		room := testcluster.Must[[]client.Company](t)(s.conn.Companies(t.Context()))[1].Room
 		all := testcluster.Must[message.Allocation](t)(s.conn.Malloc(t.Context(), room))
 		s.refused("demo", "out_of_memory", "the demo did not start")
 		s.must("f "+all.Address.String(), "demo")
 		s.stopClean()
-	})
-	testcluster.Subtest(t, "in an old format", func(t *testing.T) {
-		s := openDemoShell(t, newShellLauncher(t, 1, testcluster.Format(message.AccessByNameFormat-1)), nil)
-		s.refused("demo", "unsupported", "`upgrade`")
 	})
 }

@@ -2,7 +2,6 @@ package integration_test
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,39 +9,34 @@ import (
 	"time"
 
 	"dmalloc/internal/testing/testcluster"
-	"dmalloc/message"
 	"dmalloc/repl"
 )
 
 // A repeated restore of a file leaves the file's data, in every way of writing it. Each call of do is a new shell.
 func TestRepeatedRestoreOfFile(t *testing.T) {
-	for _, format := range []int{message.RelistFormat - 1, message.LatestFormat} {
-		t.Run(fmt.Sprint(format), func(t *testing.T) {
-			testcluster.Run(t, func(t *testing.T) {
-				l := newShellLauncher(t, 1, testcluster.Companies(1), testcluster.Format(format))
-				file := filepath.Join(t.TempDir(), "backup.snap")
-				l.do("m 100 as a; w a 5 saved; reg w 1 x; snap; snap save last " + file)
-				id := l.snapshots()[0].ID
-				for _, restore := range []string{"last", "last", file} {
-					l.do("w a 5 later")
-					if restore == "last" {
-						l.do("snap; snap load " + file)
-					}
-					if out := l.do("snap restore " + restore + "; r a 5"); !strings.Contains(out, "saved") {
-						t.Fatalf("after `snap restore %s`: %s", restore, out)
-					}
-				}
-				l.do("snap load " + file)
-				listed := len(l.snapshots())
-				if out := l.do("snap load " + file); !strings.Contains(out, id[:8]+" already exists") || len(l.snapshots()) != listed {
-					t.Errorf("loading the last snapshot again: %s%+v", out, l.snapshots())
-				}
-				if last := l.snapshots()[listed-1].ID; format >= message.RelistFormat && last != id {
-					t.Errorf("last is %s, want %s", last, id)
-				}
-			})
-		})
-	}
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 1, testcluster.Companies(1))
+		file := filepath.Join(t.TempDir(), "backup.snap")
+		l.do("m 100 as a; w a 5 saved; reg w 1 x; snap; snap save last " + file)
+		id := l.snapshots()[0].ID
+		for _, restore := range []string{"last", "last", file} {
+			l.do("w a 5 later")
+			if restore == "last" {
+				l.do("snap; snap load " + file)
+			}
+			if out := l.do("snap restore " + restore + "; r a 5"); !strings.Contains(out, "saved") {
+				t.Fatalf("after `snap restore %s`: %s", restore, out)
+			}
+		}
+		l.do("snap load " + file)
+		listed := len(l.snapshots())
+		if out := l.do("snap load " + file); !strings.Contains(out, id[:8]+" already exists") || len(l.snapshots()) != listed {
+			t.Errorf("loading the last snapshot again: %s%+v", out, l.snapshots())
+		}
+		if last := l.snapshots()[listed-1].ID; last != id {
+			t.Errorf("last is %s, want %s", last, id)
+		}
+	})
 }
 
 // The form of the word, and not the working directory, decides between a snapshot and a file.

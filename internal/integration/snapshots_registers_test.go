@@ -198,32 +198,6 @@ func TestSnapshotNeedsTheRegisters(t *testing.T) {
 	})
 }
 
-// In format 5, older programs may run beside this one, so snapshots stay as they were.
-func TestFormat5HasNoRegistersInSnapshots(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		ctx := testContext(t)
-		heap := testcluster.New(t, 1, testcluster.Format(5), testcluster.Companies(1)).Heap()
-		values{1: "old"}.write(ctx, t, heap)
-		s := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
-		values{1: "new"}.write(ctx, t, heap)
-		testcluster.Must[client.Restored](t)(heap.Restore(ctx, s.ID))
-		values{1: "new"}.check(ctx, t, heap)
-		if err := heap.Schedule(ctx, message.Schedule{EveryMS: 1000, Keep: 1, To: t.TempDir()}); message.CodeOf(err) != message.Unsupported {
-			t.Errorf("a schedule with files: %v", err)
-		}
-
-		newer := testcluster.New(t, 1, testcluster.Companies(1)).Heap()
-		values{1: "newer"}.write(ctx, t, newer)
-		id := testcluster.Must[client.CreatedSnapshot](t)(newer.Snap(ctx, "")).ID
-		if _, err := heap.LoadSnapshot(ctx, saveSnapshot(ctx, t, newer, id, ""), nil); message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "upgrade") {
-			t.Errorf("loading a file with registers: %v", err)
-		}
-		testcluster.Must[client.SnapFile](t)(newer.LoadSnapshot(ctx, saveSnapshot(ctx, t, heap, s.ID, ""), nil))
-		testcluster.Must[client.Restored](t)(newer.Restore(ctx, s.ID))
-		values{1: "newer"}.check(ctx, t, newer)
-	})
-}
-
 // A restore that was interrupted after its commit point is finished by the retry with the same key.
 func TestRetryFinishesTheRegisters(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/testing/testcluster"
@@ -37,63 +36,61 @@ func fillTableAndNamespace(t *testing.T, h *client.Conn) {
 }
 
 func TestNodesFinishAnAbandonedDrop(t *testing.T) {
-	for _, format := range []int{5, 6, directory.Latest} {
-		testcluster.Subtest(t, fmt.Sprint(format), func(t *testing.T) {
-			_, c := startNode(t, format, 2)
-			ctx, h := t.Context(), c.Dial(0)
-			fillTableAndNamespace(t, h)
-			ok(h.MakeNamespace(ctx, "kept", message.Pager{Kind: "readonly"}))(t) // it has markers too
-			halfDrop(t, h, "t")
-			halfDrop(t, h, "n")
-			created := ok(h.Snap(ctx, ""))(t)
-			snapshot := created.ID
-			if want := (message.TableCount{Namespaces: 1}); created.TableCount != want {
-				t.Errorf("the snapshot counts %+v, want %+v", created.TableCount, want)
+	testcluster.Run(t, func(t *testing.T) {
+		_, c := startNode(t, 2)
+		ctx, h := t.Context(), c.Dial(0)
+		fillTableAndNamespace(t, h)
+		ok(h.MakeNamespace(ctx, "kept", message.Pager{Kind: "readonly"}))(t) // it has markers too
+		halfDrop(t, h, "t")
+		halfDrop(t, h, "n")
+		created := ok(h.Snap(ctx, ""))(t)
+		snapshot := created.ID
+		if want := (message.TableCount{Namespaces: 1}); created.TableCount != want {
+			t.Errorf("the snapshot counts %+v, want %+v", created.TableCount, want)
+		}
+		if rows := ok(h.SQL(ctx, "select name from documents"))(t).Rows; len(rows) != 0 {
+			t.Errorf("SQL lists the documents %v, want none", rows)
+		}
+		for view, ctx := range map[string]context.Context{"heap": ctx, "snapshot": client.WithPast(ctx, ok(h.Past(ctx, snapshot))(t))} {
+			if all := ok(h.Tables(ctx))(t); len(all) != 1 {
+				t.Errorf("the %s lists %d tables, want only kept", view, len(all))
 			}
-			if rows := ok(h.SQL(ctx, "select name from documents"))(t).Rows; len(rows) != 0 {
-				t.Errorf("SQL lists the documents %v, want none", rows)
+			errs := map[string]error{}
+			_, errs["count"] = h.TableCount(ctx, "t", "")
+			_, errs["list"] = tableStore(h.Heap, "t").list(ctx)
+			errs["typed keys"] = nil
+			for _, err := range client.TableOf[string, int](h.Heap, "t").Keys(ctx, "z") { // no key follows z
+				errs["typed keys"] = err
 			}
-			for view, ctx := range map[string]context.Context{"heap": ctx, "snapshot": client.WithPast(ctx, ok(h.Past(ctx, snapshot))(t))} {
-				if all := ok(h.Tables(ctx))(t); len(all) != 1 {
-					t.Errorf("the %s lists %d tables, want only kept", view, len(all))
-				}
-				errs := map[string]error{}
-				_, errs["count"] = h.TableCount(ctx, "t", "")
-				_, errs["list"] = tableStore(h.Heap, "t").list(ctx)
-				errs["typed keys"] = nil
-				for _, err := range client.TableOf[string, int](h.Heap, "t").Keys(ctx, "z") { // no key follows z
-					errs["typed keys"] = err
-				}
-				_, errs["documents"] = namespaceStore(h.Heap, "n").list(ctx)
-				_, errs["export"] = h.ExportTable(ctx, "t", io.Discard, client.ExportOptions{})
-				for reader, err := range errs {
-					if message.CodeOf(err) != message.Missing {
-						t.Errorf("%s in the %s: %v, want missing", reader, view, err)
-					}
+			_, errs["documents"] = namespaceStore(h.Heap, "n").list(ctx)
+			_, errs["export"] = h.ExportTable(ctx, "t", io.Discard, client.ExportOptions{})
+			for reader, err := range errs {
+				if message.CodeOf(err) != message.Missing {
+					t.Errorf("%s in the %s: %v, want missing", reader, view, err)
 				}
 			}
-			var file bytes.Buffer
-			var census past.Census
-			ok(h.SaveSnapshot(ctx, &file, snapshot, "", func(string) {}))(t)
-			whole := ok(past.ReadFile(&file, nil, census.Take))(t)
-			if keys, _ := census.Keys(whole); keys != nil && len(census.Dropped) != 2 { // the manifests of older releases list them
-				t.Errorf("the file has the dropped tables %v, want two", census.Dropped)
-			}
-			if listed := whole.Record.Tables; len(listed) != 1 { // this is all that an incremental file shows
-				t.Errorf("the manifest lists %d tables, want only kept", len(listed))
-			}
-			for range 2 {
-				c.WaitDirectory("the drops to finish", func(d *message.Directory) bool { return len(d.Tables) == 1 && d.Table("kept") != nil })
-				c.Wait("the deletion of the keys", func() bool { return ok(h.Companies(ctx))(t)[1].Stored == 0 })
-				ok(h.Restore(ctx, snapshot))(t)
-			}
-		})
-	}
+		}
+		var file bytes.Buffer
+		var census past.Census
+		ok(h.SaveSnapshot(ctx, &file, snapshot, "", func(string) {}))(t)
+		whole := ok(past.ReadFile(&file, nil, census.Take))(t)
+		if keys, _ := census.Keys(whole); keys == nil || len(census.Dropped) != 2 {
+			t.Errorf("the file has the dropped tables %v, want two", census.Dropped)
+		}
+		if listed := whole.Record.Tables; len(listed) != 1 { // this is all that an incremental file shows
+			t.Errorf("the manifest lists %d tables, want only kept", len(listed))
+		}
+		for range 2 {
+			c.WaitDirectory("the drops to finish", func(d *message.Directory) bool { return len(d.Tables) == 1 && d.Table("kept") != nil })
+			c.Wait("the deletion of the keys", func() bool { return ok(h.Companies(ctx))(t)[1].Stored == 0 })
+			ok(h.Restore(ctx, snapshot))(t)
+		}
+	})
 }
 
 func TestCreatingAHalfDroppedTable(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
+		ctx, c := startNode(t, 2)
 		h := c.Dial(0)
 		fillTableAndNamespace(t, h)
 		halfDrop(t, h, "t")
@@ -107,7 +104,7 @@ func TestCreatingAHalfDroppedTable(t *testing.T) {
 
 func TestTransactOnADroppedTable(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
+		ctx, c := startNode(t, 2)
 		h := c.Dial(0)
 		makeTable(ctx, t, h, "t")
 		stale := c.Dial(0)
@@ -130,7 +127,7 @@ func TestTransactOnADroppedTable(t *testing.T) {
 // A new table may place a key in a company that has issued fewer versions.
 func TestNewTableHasGreaterVersions(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
+		ctx, c := startNode(t, 2)
 		h := c.Dial(0)
 		put := func(key int) uint64 {
 			return ok(h.TablePut(ctx, "t", fmt.Sprint(key), []byte("1"), client.AnyVersion))(t).Version
@@ -153,7 +150,7 @@ func TestNewTableHasGreaterVersions(t *testing.T) {
 func TestDropSucceedsIfANodeIsFaster(t *testing.T) {
 	for _, kind := range []string{"plain", "keyed", "retried"} {
 		testcluster.Subtest(t, kind, func(t *testing.T) {
-			ctx, c := startNode(t, directory.Latest, 2)
+			ctx, c := startNode(t, 2)
 			h := c.Dial(0)
 			fillTableAndNamespace(t, h)
 			table := ok(h.Decided(ctx))(t).Table("t")
@@ -169,7 +166,7 @@ func TestDropSucceedsIfANodeIsFaster(t *testing.T) {
 			})
 			if kind == "plain" {
 				check(t, h.DropTable(ctx, "t"))
-				check(t, h.Change(ctx, message.TABLEDROP, table)) // the last step of a client before format 8
+				check(t, h.Change(ctx, message.TABLEDROP, table)) // a late repetition of the last step
 				return
 			}
 			if err := h.Idempotent(message.ClientID{1}).DropTable(first, "t"); (err != nil) != (kind == "retried") {
@@ -181,41 +178,39 @@ func TestDropSucceedsIfANodeIsFaster(t *testing.T) {
 }
 
 func TestDropSparesARestoredTable(t *testing.T) {
-	for _, format := range []int{6, directory.Latest} {
-		for _, step := range []message.Op{message.CHANGE, message.SCAN, message.TABLEDROP} {
-			for _, who := range []string{"client", "keyed", "node"} {
-				testcluster.Subtest(t, fmt.Sprint(format, " ", step, " ", who), func(t *testing.T) {
-					_, c := startNode(t, format, 2)
-					ctx, admin, h := t.Context(), c.Dial(0), c.Dial(0).Heap
-					fillTableAndNamespace(t, admin)
-					snapshot := ok(admin.Snap(ctx, ""))(t).ID
-					if who == "node" {
-						h = c.Heap()
-					}
-					var restored atomic.Bool
-					h.SetTrace(func(e client.Event) {
-						if e.Message != nil && e.Message.Op == step && !restored.Swap(true) {
-							ok(admin.Restore(ctx, snapshot))(t)
-						}
-					})
-					switch who {
-					case "node":
-						halfDrop(t, admin, "t")
-					case "keyed":
-						_ = h.Idempotent(message.ClientID{1}).DropTable(ctx, "t")
-						h = h.Idempotent(message.ClientID{1})
-						fallthrough
-					default:
-						if h.DropTable(ctx, "t") == nil {
-							t.Error("the drop has reported success")
-						}
-					}
-					time.Sleep(12 * time.Second)
-					if n := ok(admin.TableCount(ctx, "t", ""))(t); n != 8 || !restored.Load() {
-						t.Errorf("%d of 8 keys are left; restored: %t", n, restored.Load())
+	for _, step := range []message.Op{message.CHANGE, message.SCAN, message.TABLEDROP} {
+		for _, who := range []string{"client", "keyed", "node"} {
+			testcluster.Subtest(t, fmt.Sprint(step, " ", who), func(t *testing.T) {
+				_, c := startNode(t, 2)
+				ctx, admin, h := t.Context(), c.Dial(0), c.Dial(0).Heap
+				fillTableAndNamespace(t, admin)
+				snapshot := ok(admin.Snap(ctx, ""))(t).ID
+				if who == "node" {
+					h = c.Heap()
+				}
+				var restored atomic.Bool
+				h.SetTrace(func(e client.Event) {
+					if e.Message != nil && e.Message.Op == step && !restored.Swap(true) {
+						ok(admin.Restore(ctx, snapshot))(t)
 					}
 				})
-			}
+				switch who {
+				case "node":
+					halfDrop(t, admin, "t")
+				case "keyed":
+					_ = h.Idempotent(message.ClientID{1}).DropTable(ctx, "t")
+					h = h.Idempotent(message.ClientID{1})
+					fallthrough
+				default:
+					if h.DropTable(ctx, "t") == nil {
+						t.Error("the drop has reported success")
+					}
+				}
+				time.Sleep(12 * time.Second)
+				if n := ok(admin.TableCount(ctx, "t", ""))(t); n != 8 || !restored.Load() {
+					t.Errorf("%d of 8 keys are left; restored: %t", n, restored.Load())
+				}
+			})
 		}
 	}
 }
@@ -223,7 +218,7 @@ func TestDropSparesARestoredTable(t *testing.T) {
 // A drop that begins after the instant of a snapshot, but before the snapshot is complete, must not hide the table in it.
 func TestSnapshotKeepsATableThatIsDroppedMeanwhile(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
+		ctx, c := startNode(t, 2)
 		admin, h := c.Dial(0), c.Dial(0)
 		fillTableAndNamespace(t, admin)
 		var dropped atomic.Bool
@@ -242,7 +237,7 @@ func TestSnapshotKeepsATableThatIsDroppedMeanwhile(t *testing.T) {
 
 func TestTypedKeysOfADroppedTableInOneCompany(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		stale := c.Dial(0)
 		makeTable(ctx, t, stale, "t")
 		check(t, tableStore(stale.Heap, "t").put(ctx, "k")) // the client now has the table's schema

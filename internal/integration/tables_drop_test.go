@@ -22,14 +22,6 @@ func TestBulkDeletes(t *testing.T) {
 		"changed part": prefixFixture.changedPart}, testcluster.Companies(2))
 }
 
-// Format 6 has no DropKeys, so its clients send the keys.
-func TestBulkDeletesInFormat6(t *testing.T) {
-	slow.Skip(t)
-	t.Parallel()
-	runPrefixTests(t, map[string]func(prefixFixture){"interrupted": prefixFixture.interruptedDrop, "long keys": prefixFixture.longKeys},
-		testcluster.Companies(2), testcluster.Format(6))
-}
-
 // imported creates a table with the keys a00000 to aN and b00000 to bN, each followed by suffix.
 func (f prefixFixture) imported(name string, n int, suffix string) {
 	f.table(name, "text", "int")

@@ -2,7 +2,6 @@ package integration_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -226,29 +225,6 @@ func (c expiryCluster) testRestarts(t *testing.T) {
 	}
 	c.wantGone(t, "kept", "short")
 	c.wantLeft(t, "kept", "long", 3*time.Hour)
-}
-
-// In format 5, a TTL is refused by the client, and by the node for a client that does not check.
-func TestExpiryNeedsFormat6(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		a := testcluster.NewAPI(t, 1, testcluster.Format(5))
-		a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"int"}`)
-		for _, request := range []string{"PUT /v1/tables/t/a?timeout=30s&ttl=1h 1", `POST /v1/transactions {"do":[{"put":{"table":"t","key":"a","value":1,"ttl":"1h"}}]}`} {
-			var reply struct {
-				Error struct{ Code, Message string }
-			}
-			if err := json.Unmarshal(a.Send(0, request).Body.Bytes(), &reply); err != nil || reply.Error.Code != "unsupported" || !strings.Contains(reply.Error.Message, "`upgrade`") {
-				t.Errorf("%s: %+v, %v", request, reply, err)
-			}
-		}
-		m := message.New(message.CHANGE)
-		m.Company, m.Data = 1, message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("a key of a table"), TTL: 1})
-		replies := make(chan *message.Message, 1)
-		a.Any().Handle(m, func(reply *message.Message) { replies <- reply })
-		if reply := <-replies; reply.Status != message.Unsupported || reply.Index != 0 {
-			t.Errorf("the node replied %s at index %d", reply.Status, reply.Index)
-		}
-	})
 }
 
 // BenchmarkMassExpiry measures how long 100,000 keys of one company take to go after a shared deadline, and the slowest of the

@@ -29,7 +29,7 @@ func TestFilesAfterARollback(t *testing.T) {
 		key := row(h.TableLoad(ctx, "f", "", bytes.NewReader(file), client.AnyVersion)).Key
 		h.SetTrace(nil)
 
-		id := testcluster.Must[client.Snapped](t)(h.Snap(ctx, "")).ID
+		id := testcluster.Must[client.CreatedSnapshot](t)(h.Snap(ctx, "")).ID
 		restore := func(client.TableRow) { testcluster.Must[client.Restored](t)(h.Restore(ctx, id)) }
 		if _, err := h.TableSend(ctx, "f", key, restore, io.Discard); message.CodeOf(err) != message.TooOld {
 			t.Errorf("a download across a restore returned %v", err)

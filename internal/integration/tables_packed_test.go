@@ -156,12 +156,6 @@ func TestPackedTablePlacement(t *testing.T) {
 			p.t.Errorf("a small table is in %s", got)
 		}
 
-		released := message.Table{Name: "released", ID: "0123456789abcdef", Key: "text", Types: []json.RawMessage{[]byte(`"text"`)}}
-		check(p.t, p.Heap().Change(p.ctx(), message.TABLEADD, released))
-		if got := p.placement("released"); got != "[{1 86} {2 86} {3 86}]" {
-			p.t.Errorf("the table of a released client is in %s", got)
-		}
-
 		p.allocate(1, packedCapacity/2)
 		p.create("later")
 		_, err := p.conn.MakeNamespace(p.ctx(), "docs", message.Pager{})
@@ -268,32 +262,6 @@ func TestPackedTableLeavesAFullCompany(t *testing.T) {
 		if got := p.placement("t"); got != "[{2 256}]" {
 			p.t.Errorf("the table is in %s", got)
 		}
-	})
-}
-
-// REBALANCE5: while an old client pauses the moves, a packed table cannot grow beyond its company.
-func TestPackedTablesWithAnOldClient(t *testing.T) {
-	runPacked(t, "paused", func(p packedCluster) {
-		p.create("before")
-		oldClients := testcluster.Field[atomic.Int32](p.Nodes[2], "transport", "oldClients", "connected")
-		oldClients.Add(1)
-		p.create("during")
-		if got := p.placement("during"); got != "[{1 86} {2 86} {3 86}]" {
-			p.t.Errorf("a table that cannot move is in %s", got)
-		}
-		p.allocate(1, packedCapacity)
-		inTransaction := p.conn.Atomically(p.ctx(), func(tx *client.Tx) error {
-			_, err := p.conn.TablePut(tx, "before", "k", []byte(`"v"`), client.AnyVersion)
-			return err
-		})
-		for _, err := range []error{inTransaction, p.put("before", "k", 10)} {
-			if message.CodeOf(err) != message.OutOfMemory || !strings.Contains(err.Error(), "old dmalloc client") {
-				p.t.Errorf("a put into a full company: %v", err)
-			}
-		}
-		oldClients.Add(-1)
-		time.Sleep(time.Second)
-		check(p.t, p.put("before", "k", 10))
 	})
 }
 

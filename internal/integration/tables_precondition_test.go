@@ -7,7 +7,6 @@ import (
 	"sync"
 	"testing"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -30,48 +29,46 @@ func conditionalWrites(t *testing.T, a *testcluster.API) []string {
 func TestConcurrentConditionalWriters(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		const writers = 8
-		for format, conditions := range map[int][]string{5: {"If-Match: *"}, directory.Latest: {"If-Match: *", `If-None-Match: "0"`}} {
-			a := testcluster.NewAPI(t, 3, testcluster.Format(format), testcluster.Companies(3))
-			for _, write := range conditionalWrites(t, a) {
-				path := strings.Fields(write)[1]
-				for _, condition := range conditions {
-					send := func(i int) string {
-						headers := []string{condition}
-						if i%2 == 0 {
-							headers = append(headers, fmt.Sprint("Idempotency-Key: ", condition, i))
-						}
-						w := a.Send(i%3, fmt.Sprintf(write, i), headers...)
-						if w.Code != http.StatusOK {
-							t.Errorf("format %d, %s with %q: %d %s", format, write, headers, w.Code, w.Body)
-						}
-						return w.Header().Get("Rev") + w.Header().Get("ETag")
+		a := testcluster.NewAPI(t, 3, testcluster.Companies(3))
+		for _, write := range conditionalWrites(t, a) {
+			path := strings.Fields(write)[1]
+			for _, condition := range []string{"If-Match: *", `If-None-Match: "0"`} {
+				send := func(i int) string {
+					headers := []string{condition}
+					if i%2 == 0 {
+						headers = append(headers, fmt.Sprint("Idempotency-Key: ", condition, i))
 					}
-					a.Do(t, fmt.Sprintf(write, -1))
-					tags := make([]string, writers)
-					var wg sync.WaitGroup
-					for i := range writers {
-						wg.Go(func() { tags[i] = send(i) })
+					w := a.Send(i%3, fmt.Sprintf(write, i), headers...)
+					if w.Code != http.StatusOK {
+						t.Errorf("%s with %q: %d %s", write, headers, w.Code, w.Body)
 					}
-					wg.Wait()
-					a.Do(t, "DELETE "+path)
-					for i := 0; i < writers; i += 2 {
-						if again := send(i); strings.Split(again, `"`)[0] != strings.Split(tags[i], `"`)[0] || strings.Contains(path, "tables") && again != tags[i] {
-							t.Errorf("format %d, %s with %s: first %s, then %s", format, write, condition, tags[i], again)
-						}
-					}
-					if w := a.Send(0, "GET "+path); w.Code != http.StatusNotFound {
-						t.Errorf("format %d, %s with %s: a repetition has created it again", format, write, condition)
+					return w.Header().Get("Rev") + w.Header().Get("ETag")
+				}
+				a.Do(t, fmt.Sprintf(write, -1))
+				tags := make([]string, writers)
+				var wg sync.WaitGroup
+				for i := range writers {
+					wg.Go(func() { tags[i] = send(i) })
+				}
+				wg.Wait()
+				a.Do(t, "DELETE "+path)
+				for i := 0; i < writers; i += 2 {
+					if again := send(i); strings.Split(again, `"`)[0] != strings.Split(tags[i], `"`)[0] || strings.Contains(path, "tables") && again != tags[i] {
+						t.Errorf("%s with %s: first %s, then %s", write, condition, tags[i], again)
 					}
 				}
-				for i, condition := range []string{"If-Match: *", `If-Match: "0", "00"`} {
-					for range 2 { // the second time it exists
-						if w := a.Send(1, fmt.Sprintf(write, 7), condition, fmt.Sprint("Idempotency-Key: absent", i)); w.Code != http.StatusPreconditionFailed {
-							t.Errorf("format %d, %s with %s: %d %s", format, write, condition, w.Code, w.Body)
-						}
-						a.Do(t, fmt.Sprintf(write, 8))
-					}
-					a.Do(t, "DELETE "+path)
+				if w := a.Send(0, "GET "+path); w.Code != http.StatusNotFound {
+					t.Errorf("%s with %s: a repetition has created it again", write, condition)
 				}
+			}
+			for i, condition := range []string{"If-Match: *", `If-Match: "0", "00"`} {
+				for range 2 { // the second time it exists
+					if w := a.Send(1, fmt.Sprintf(write, 7), condition, fmt.Sprint("Idempotency-Key: absent", i)); w.Code != http.StatusPreconditionFailed {
+						t.Errorf("%s with %s: %d %s", write, condition, w.Code, w.Body)
+					}
+					a.Do(t, fmt.Sprintf(write, 8))
+				}
+				a.Do(t, "DELETE "+path)
 			}
 		}
 	})

@@ -55,15 +55,11 @@ func TestPrefixesAtScale(t *testing.T) {
 		testcluster.Companies(2))
 }
 
-// A single company cannot lock a range, and format 5 cannot check that a key exists at any version.
-func TestPrefixesInOneCompanyOfFormat5(t *testing.T) {
+// A listing in a single company takes no range lock.
+func TestPrefixesInOneCompany(t *testing.T) {
 	t.Parallel()
-	runPrefixTests(t, map[string]func(prefixFixture){"large values": prefixFixture.largeValues, "busy": prefixFixture.busy, "idempotency key": func(f prefixFixture) {
-		f.table("keyed", "text", "int")
-		if _, err := f.h.Idempotent(message.ClientID{1}).TableRemovePrefix(f.ctx, "keyed", "a"); message.CodeOf(err) != message.Unsupported {
-			f.Errorf("a removal whose result cannot be stored: %v", err)
-		}
-	}}, testcluster.Format(5), testcluster.Companies(1))
+	runPrefixTests(t, map[string]func(prefixFixture){"large values": prefixFixture.largeValues, "busy": prefixFixture.busy},
+		testcluster.Companies(1))
 }
 
 func (f prefixFixture) check(err error) {
@@ -329,10 +325,7 @@ func (f prefixFixture) busy() {
 		}
 		f.is(keys)(table.Count(f.ctx, "a"))
 	}
-	remover := f.h
-	if d := testcluster.Must[*message.Directory](f)(f.h.Directory(f.ctx)); d.Format() >= 6 {
-		remover = f.h.Idempotent(message.ClientID{2}) // it then compares versions, as format 5 always does
-	}
+	remover := f.h.Idempotent(message.ClientID{2}) // with a key, it compares versions
 	f.is(10)(remover.TableRemovePrefix(f.ctx, "busy", "a0001"))
 	f.is(0)(table.Count(f.ctx, "a0001"))
 }

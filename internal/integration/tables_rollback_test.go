@@ -11,7 +11,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/tables"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -47,7 +46,7 @@ func TestConnectedClientsFollowARollback(t *testing.T) {
 	}
 	for _, undone := range []string{"creation", "replaced creation", "move", "restore"} {
 		testcluster.Subtest(t, undone, func(t *testing.T) {
-			ctx, c := startNode(t, directory.Latest, 2)
+			ctx, c := startNode(t, 2)
 			if undone == "move" || undone == "restore" {
 				fillTableAndNamespace(t, c.Dial(0))
 			}
@@ -94,7 +93,7 @@ func TestConnectedClientsFollowARollback(t *testing.T) {
 
 func TestRollbackRemovesATypeVersion(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		h := c.Dial(0)
 		define := func(text string) {
 			ok(h.MakeTable(ctx, message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(text)}}))(t)
@@ -111,7 +110,7 @@ func TestRollbackRemovesATypeVersion(t *testing.T) {
 // The same address and the same tag are issued again, for another name.
 func TestRollbackRemovesAName(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 1)
+		ctx, c := startNode(t, 1)
 		rollBack, h := copyData(t, c), c.Dial(0)
 		ok(h.MallocNamed(ctx, 8, "undone"))(t)
 		ok(h.Named(ctx, "undone"))(t)
@@ -127,7 +126,7 @@ func TestRollbackRemovesAName(t *testing.T) {
 func TestWatchesFollowARollback(t *testing.T) {
 	for _, name := range []string{"t", "undone"} {
 		testcluster.Subtest(t, name, func(t *testing.T) {
-			ctx, c := startNode(t, directory.Latest, 1)
+			ctx, c := startNode(t, 1)
 			h := c.Dial(0)
 			makeTable(ctx, t, h, "t")
 			rollBack := copyData(t, c)
@@ -149,7 +148,7 @@ func TestWatchesFollowARollback(t *testing.T) {
 	}
 }
 
-// Leaders that do not own the directory hear of a table late, and a client before format 8 does not tell them.
+// Leaders that do not own the directory hear of a table late, if its creator does not tell them.
 func TestNewTablesNeedNoRetry(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

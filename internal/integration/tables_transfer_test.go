@@ -265,16 +265,14 @@ func TestImportAndExport(t *testing.T) {
 	})
 }
 
-// The cluster has format 5 and one company, which needs no locks.
-func TestImportIntoFullHeapOfOldFormat(t *testing.T) {
+// The cluster has one company, which needs no locks.
+func TestImportIntoFullHeap(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := testcluster.New(t, 1, testcluster.Format(5), testcluster.Companies(1), func(s *message.Settings) { s.Memory = 16 << 20 })
+		c := testcluster.New(t, 1, testcluster.Companies(1), func(s *message.Settings) { s.Memory = 16 << 20 })
 		ctx, h := t.Context(), c.Heap()
 		load := func(file string) (client.Imported, error) {
 			return h.ImportTable(ctx, "t", strings.NewReader(file), client.ImportOptions{Create: true})
 		}
-		_, err := load("key,value,expires\na,x,2200-01-01T00:00:00.000Z\n")
-		wantError(t, err, message.Unsupported, "upgrade")
 
 		capacity := testcluster.Must[*message.Directory](t)(h.Directory(ctx)).Company(1).Capacity
 		filler := testcluster.Must[message.Allocation](t)(h.Malloc(ctx, capacity-1<<20))

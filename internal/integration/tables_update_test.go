@@ -259,20 +259,6 @@ func TestShellKeyUpdates(t *testing.T) {
 	})
 }
 
-// Format 6 already renews the keys of locks, so only that works there.
-func TestKeyUpdatesInFormat6(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := expiryCluster{testcluster.NewAPI(t, 1, testcluster.Format(6)), testContext(t)}
-		c.table(t, "t")
-		c.Do(t, "PUT /v1/tables/t/a 1", `PUT /v1/tables/t/a/ttl {"ttl":"1h"}`)
-		for _, request := range []string{"POST /v1/tables/t/a/increment", "DELETE /v1/tables/t/a/ttl", "PUT /v1/tables/t/a?ttl=keep 2",
-			`POST /v1/transactions {"do":[{"increment":{"table":"t","key":"a"}}]}`} {
-			c.wantResponse(t, request, message.Unsupported.HTTPStatus(), "run `upgrade`")
-		}
-		c.wantLeft(t, "t", "a", time.Hour)
-	})
-}
-
 // BenchmarkHotKey compares increments with puts, in alternating rounds in which 64 clients change one key.
 func BenchmarkHotKey(b *testing.B) {
 	const clients, round = 64, 200

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// KEYVIEWS3. Released clients use one token for all attempts of an export. If the first attempt's request replaced the second
+// KEYVIEWS3. A request for a view may be retried with the same token. If the first attempt replaced the second
 // one's view, the export would have rows from after the table was unlocked.
 func TestSlowRequestDoesNotReplaceView(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

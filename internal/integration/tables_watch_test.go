@@ -397,18 +397,3 @@ func (c watchCluster) testFailures(t *testing.T) {
 		t.Errorf("the small watch has noticed a gap: %v", small.counts)
 	}
 }
-
-// Format 5 has everything that a watch needs.
-func TestWatchInFormat5(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		c := watchCluster{testcluster.NewAPI(t, 1, testcluster.Format(5), testcluster.Companies(2)), ctx}
-		c.table(t, "old", "int")
-		c.Do(t, "PUT /v1/tables/old/a 1")
-		s := c.stream(t, 0, "old?watch=true", "")
-		s.want("reset", `put {"key":"a","value":1,`, "ready")
-		c.Do(t, "PUT /v1/tables/old/b 2")
-		s.want(`put {"key":"b","value":2,`)
-	})
-}

@@ -1,7 +1,6 @@
 package integration_test
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"slices"
@@ -54,43 +53,15 @@ func TestLargeTransactionsInOneCompany(t *testing.T) {
 	})
 }
 
-// An older owner would stop at a large entry, or refuse what the others apply.
-func TestLargeTransactionsNeedAnUpgrade(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		c := testcluster.New(t, 1, testcluster.Format(message.LargeTransactionsFormat-1))
-		a := testcluster.Must[message.Allocation](t)(c.Heap().Malloc(t.Context(), message.MaxData)).Address
-		write := client.Transaction{Do: []client.TxChange{{Address: a, Data: make([]byte, message.MaxData)}}}
-		for _, large := range []client.Transaction{write, additions(a, message.MaxItems+1)} {
-			if _, _, err := c.Heap().Transact(t.Context(), large); message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "`upgrade`") {
-				t.Errorf("%d changes: %v", len(large.Do), err)
-			}
-		}
-		m := message.New(message.CHANGE) // the retry of a client before format 8, which does not count its items
-		m.Company, m.Attempt.Age = 1, 1
-		m.Data = bytes.Repeat(message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("a key of a table"), KeepDeadline: true}), message.MaxItems+1)
-		replies := make(chan *message.Message, 1)
-		c.Any().Handle(m, func(reply *message.Message) { replies <- reply })
-		if reply := <-replies; reply.Status != message.Unsupported || reply.Index != 0 {
-			t.Errorf("the node replied %s at index %d", reply.Status, reply.Index)
-		}
-	})
-}
-
 func TestTransactionFreesLargeBlocksInAnyCompany(t *testing.T) {
-	for format, want := range map[int]message.Code{message.LargeTransactionsFormat - 1: message.Unsupported, message.LargeTransactionsFormat: message.Done} {
-		t.Run(want.String(), func(t *testing.T) {
-			testcluster.Run(t, func(t *testing.T) {
-				h := testcluster.New(t, 1, testcluster.Companies(2), testcluster.Format(format)).Heap()
-				a := testcluster.Must[message.Allocation](t)(h.Malloc(t.Context(), 20<<20))
-				b := testcluster.Must[message.Allocation](t)(h.Malloc(t.Context(), 20<<20))
-				err := h.Atomically(t.Context(), func(tx *client.Tx) error {
-					check(t, tx.Free(a.Address))
-					return tx.Free(b.Address)
-				})
-				if message.CodeOf(err) != want {
-					t.Errorf("format %d: got %v, want %s", format, err, want)
-				}
-			})
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 1, testcluster.Companies(2)).Heap()
+		a := testcluster.Must[message.Allocation](t)(h.Malloc(t.Context(), 20<<20))
+		b := testcluster.Must[message.Allocation](t)(h.Malloc(t.Context(), 20<<20))
+		err := h.Atomically(t.Context(), func(tx *client.Tx) error {
+			check(t, tx.Free(a.Address))
+			return tx.Free(b.Address)
 		})
-	}
+		check(t, err)
+	})
 }

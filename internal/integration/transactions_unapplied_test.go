@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -16,7 +15,7 @@ import (
 // startWithKey starts a node that has the key s/k. commit puts the key again, in a transaction that has committed at its home, but
 // that the key's company has only prepared. That is the state in which a commit is acknowledged.
 func startWithKey(t *testing.T) (ctx context.Context, h *client.Conn, commit func()) {
-	ctx, c := startNode(t, directory.Latest, 2)
+	ctx, c := startNode(t, 2)
 	h = c.Dial(0)
 	makeTable(ctx, t, h, "s")
 	var put message.Message
@@ -77,7 +76,7 @@ func TestResumedWatchIncludesCommittedTransactions(t *testing.T) {
 // transaction does, so it must not use up the leader's attempts.
 func TestAbandonedTransactionThatAllocates(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
+		ctx, c := startNode(t, 2)
 		h := c.Dial(0)
 		reserve, prepare := message.New(message.RESERVE), message.New(message.PREPARE)
 		reserve.Txn, reserve.Size, reserve.Value = message.Txn{Client: message.ClientID{1}, Seq: 1}, 64, 1
@@ -90,7 +89,7 @@ func TestAbandonedTransactionThatAllocates(t *testing.T) {
 
 func TestListingInATransactionKeepsTheTTLOfAMovedKey(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		ctx, c := startNode(t, directory.Latest, 2)
+		ctx, c := startNode(t, 2)
 		h := c.Dial(0)
 		makeTable(ctx, t, h, "t")
 		ok(h.TableIncrement(ctx, "t", "k", 1, time.Hour))(t)

@@ -67,7 +67,7 @@ func TestKeyedAllocationsUseTheWholeHeap(t *testing.T) {
 
 func TestDiskAlarmSparesLocksAndIsNamed(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := testcluster.New(t, 1, testcluster.Format(7))
+		c := testcluster.New(t, 1)
 		ctx, h := t.Context(), c.Dial(0)
 		c.LowDisks.Store(message.NodeID(0), true)
 		time.Sleep(3 * time.Second)
@@ -78,12 +78,6 @@ func TestDiskAlarmSparesLocksAndIsNamed(t *testing.T) {
 		}
 		err := h.Atomically(ctx, func(tx *client.Tx) error { _, err := tx.Malloc(1 << 20); return err })
 		expectRefusal(t, err, message.OutOfMemory, disk)
-		_, err = h.AcquireLock(ctx, "leader", client.LockOptions{})
-		expectRefusal(t, err, message.OutOfMemory, "`upgrade`, and "+disk)
-		if _, err := c.Heap().Raise(ctx); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second)
 		testcluster.Must[client.LockInfo](t)(h.AcquireLock(ctx, "leader", client.LockOptions{}))
 	})
 }

@@ -10,7 +10,8 @@ import (
 	"dmalloc/node"
 )
 
-// The zones of a released cluster take effect at its upgrade. The directory must shrink, because four voters cannot lose two.
+// The first directory of format 7 ignores zones, which take effect once the format has risen. The directory must then shrink,
+// because four voters cannot lose two.
 func TestUpgradeRepairsPlacement(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.Start(t, testcluster.Config{Nodes: 4, Options: []testcluster.Option{testcluster.Format(7), testcluster.Companies(2)},
@@ -18,12 +19,6 @@ func TestUpgradeRepairsPlacement(t *testing.T) {
 		ctx, conn := t.Context(), c.Dial(3)
 		directory := func() *message.Directory { return testcluster.Must[*message.Directory](t)(conn.Decided(ctx)) }
 		status := func() health.Report { return testcluster.Must[health.Report](t)(conn.Status(ctx)) }
-		if zone := directory().Nodes[0].Zone; zone != "" {
-			t.Fatalf("zone %s was recorded, although an older owner of the directory would drop it", zone)
-		}
-		if _, err := conn.Control.Upgrade(ctx); err != nil {
-			t.Fatal(err)
-		}
 		time.Sleep(15 * time.Second)
 		before := directory().Epoch
 		time.Sleep(6 * time.Second)

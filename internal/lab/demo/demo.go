@@ -69,11 +69,6 @@ func Start(ctx context.Context, heap Heap, held func() bool) (*Demo, error) {
 	if err != nil {
 		return nil, err
 	}
-	if directory.Format() < message.AccessByNameFormat {
-		return nil, message.Errorf(message.Unsupported,
-			"it needs data format %d to tell its blocks from yours, and the cluster has format %d; run `upgrade` first",
-			message.AccessByNameFormat, directory.Format())
-	}
 	companies, err := chooseCompanies(ctx, heap, directory)
 	if err != nil {
 		return nil, err

@@ -8,7 +8,6 @@ import (
 
 	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/workload"
-	"dmalloc/message"
 )
 
 // KeyFigures say what the workloads did with locks and tables. They count only requests that were answered.
@@ -125,11 +124,7 @@ func (l *load) summary() string {
 		plural.Count(len(l.report), "workload"), all.Go+all.HTTP, all.Changes, all.Events)
 }
 
-// keyFigures returns nil if the cluster's format has neither locks nor expiring keys.
 func (l *load) keyFigures() *KeyFigures {
-	if l.cfg.Format < message.ExpiryFormat {
-		return nil
-	}
 	return &KeyFigures{
 		Locks:        l.tally("acquire"),
 		Increments:   l.tally("write under a lock"),

@@ -268,9 +268,9 @@ func storedBytes(companies []client.Company) (inBlocks, inTables uint64) {
 func onlyArenasChanged(e *history.Evidence, companies []client.Company) bool {
 	const arena = 64 << 10
 	inBlocks, inTables := storedBytes(companies)
-	reportsTables := inTables+e.TablesBefore > 0                  // older nodes report no bytes in tables
+	hasTables := inTables+e.TablesBefore > 0
 	tableLimit := e.TablesBefore + arena*uint64(len(companies)-1) // one more arena for each company but the directory
-	return reportsTables && inBlocks == e.BlocksBefore && inTables < tableLimit
+	return hasTables && inBlocks == e.BlocksBefore && inTables < tableLimit
 }
 
 // awaitHealthy waits until every company has a leader and all its owners, and has had them in the given number of consecutive

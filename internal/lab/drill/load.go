@@ -15,7 +15,6 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/workload"
-	"dmalloc/message"
 )
 
 const (
@@ -179,7 +178,7 @@ func (l *load) run(ctx context.Context, stop <-chan struct{}) {
 	if l.cfg.FullHeap {
 		wg.Go(func() { l.fillErr = l.filler.run(ctx, l.healed) })
 	}
-	if l.cfg.Companies > 1 && l.cfg.Format >= message.SlotMovesFormat {
+	if l.cfg.Companies > 1 {
 		wg.Go(func() { l.moveSlots(ctx, stop) })
 	}
 

@@ -38,7 +38,7 @@ type MappedResult struct {
 	Programs int `json:"by_programs"`
 	Clients  int `json:"by_clients"`
 
-	Locks *lockdrill.Figures `json:"locks,omitempty"` // nil if the cluster's format is too old
+	Locks *lockdrill.Figures `json:"locks,omitempty"` // nil until the programs that use locks have ended
 }
 
 func (t *MappedResult) String() string {
@@ -69,15 +69,14 @@ type mappedWorkload struct {
 	words    atomic.Uint64 // number of words handed out
 	programs []Program
 	users    []*worker           // for programs[i], users[2*i] is a client of the same node, and users[2*i+1] calls the program
-	locks    *lockdrill.Workload // nil if the cluster's format is too old
+	locks    *lockdrill.Workload // nil if it could not start
 	result   MappedResult
 }
 
 // newMappedWorkload allocates the shared memory, starts the programs, and stores the workload in r.mapped.
 func (r *run) newMappedWorkload(ctx context.Context, steps []Step) (err error) {
 	if r.cluster.Programs == nil {
-		return message.Errorf(message.Unsupported,
-			"this cluster's data format does not support shared memory; omit --mapped, or run `upgrade`")
+		return message.Errorf(message.Unsupported, "cannot start programs that share memory on this cluster; omit --mapped")
 	}
 
 	// Three words are in use at a time: two for all kinds of calls, and a counter that is only read and incremented.
@@ -88,23 +87,16 @@ func (r *run) newMappedWorkload(ctx context.Context, steps []Step) (err error) {
 	}
 	r.mapped = c
 
-	// The programs that use locks need `map accept`, which older data formats lack.
-	if r.cfg.Format >= message.AcceptedFormat {
-		// Mapped+1 programs compete for each lock.
-		c.locks, err = lockdrill.Start(ctx, r.cluster.Programs.Locks, r.cfg.IDs, r.cfg.Mapped+1, r.cfg.Seed)
-		if err != nil {
-			return err
-		}
-		r.player.locks = c.locks
+	// Mapped+1 programs compete for each lock.
+	c.locks, err = lockdrill.Start(ctx, r.cluster.Programs.Locks, r.cfg.IDs, r.cfg.Mapped+1, r.cfg.Seed)
+	if err != nil {
+		return err
 	}
+	r.player.locks = c.locks
 
 	// A killed machine may lose stores, so a script that kills one runs only the locks (DRILL71).
 	killsMachine := func(s Step) bool { return s.Command.Machine && s.Command.Verb == "kill" }
 	if slices.ContainsFunc(steps, killsMachine) {
-		if c.locks == nil {
-			return message.Errorf(message.Unsupported,
-				"programs cannot recover from a killed machine in this cluster's data format; run `upgrade`")
-		}
 		return nil
 	}
 	return c.startPrograms(ctx)

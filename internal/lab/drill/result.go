@@ -54,7 +54,7 @@ type Result struct {
 	Lies       *Lies             `json:"lies,omitempty"`        // nil if registers are not signed
 	Findings   []history.Finding `json:"findings,omitempty"`
 
-	Keys     *KeyFigures    `json:"keys,omitempty"` // nil if the cluster's format is too old
+	Keys     *KeyFigures    `json:"keys,omitempty"`
 	HTTP     *HTTPFigures   `json:"http,omitempty"`
 	Progress *Progress      `json:"progress,omitempty"` // nil unless the HTTP clients ran
 	Command  *CommandResult `json:"command,omitempty"`  // nil without a user's program

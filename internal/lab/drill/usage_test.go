@@ -9,7 +9,7 @@ import (
 
 func TestGapsBetweenValuesAreNoLeak(t *testing.T) {
 	if onlyArenasChanged(&history.Evidence{}, []client.Company{{}, {ID: 1}}) {
-		t.Error("an older node's silence excuses a leak")
+		t.Error("arenas excuse a leak in a heap without tables")
 	}
 	before := &history.Evidence{BlocksBefore: 64, TablesBefore: 1000}
 	for _, tc := range []struct {

@@ -53,11 +53,6 @@ func (s *scenario) free(b block) {
 		newHTTP("POST /v1/batch/free").withBody(`{"frees":[{"address":"%s"}]}`, b.address),
 		newHTTP("POST /v1/transactions").withBody(`{"do":[{"free":{"address":"%s"}}]}`, b.address),
 	}
-	// Settings.Runs enables runs: batches of small blocks that are allocated in advance. In older formats, a transaction cannot
-	// free every block of a run, so omit that way.
-	if s.settings.Runs > 0 && s.clusterFormat.Load() < message.RunTransactionsFormat {
-		ways = ways[:2]
-	}
 	next := int(s.frees.Add(1)) % len(ways)
 	s.step(ways[next])
 	s.over = s.over || wasOver
@@ -151,7 +146,7 @@ func slowBlocks(s *scenario) {
 // repeatedMalloc repeats an allocation with an idempotency key many times, so that some attempt meets an outage of its company.
 func repeatedMalloc(s *scenario) {
 	// The request is in no history (unrecorded), so its cell only gives it a name in findings. As a step, it gets an idempotency
-	// key if the cluster's format has them.
+	// key.
 	q := &request{
 		name:       "malloc",
 		cells:      []*cell{{kind: keyCell, name: s.id}},

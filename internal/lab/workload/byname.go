@@ -76,19 +76,15 @@ func lateAccess(s *scenario) {
 	all := accesses()
 	late := all[s.rng.IntN(len(all))]
 	refused := false
-	// The tag lets the company recognize an outdated reference. A partitioned leader that has missed an upgrade supplies none.
-	checkable := reference.Tag != 0
-	if checkable {
-		s.throughGo(history.Write, "late access by name", func(ctx context.Context, h *client.Heap) error {
-			// Access a word within the block, with a context that has made the earlier lookup.
-			err := late(byname.Begin(ctx, reference), h, reference.Address+8)
-			refused = message.CodeOf(err) == message.NotAllocated
-			if refused {
-				return nil
-			}
-			return err
-		})
-		s.expect(refused, "a request by name reached %s after the name had ended", reference.Address)
-	}
+	s.throughGo(history.Write, "late access by name", func(ctx context.Context, h *client.Heap) error {
+		// Access a word within the block, with a context that has made the earlier lookup.
+		err := late(byname.Begin(ctx, reference), h, reference.Address+8)
+		refused = message.CodeOf(err) == message.NotAllocated
+		if refused {
+			return nil
+		}
+		return err
+	})
+	s.expect(refused, "a request by name reached %s after the name had ended", reference.Address)
 	s.expectBody(successor.read(), string(successor.content))
 }

@@ -15,8 +15,7 @@ import (
 
 // feature describes a workload.
 type feature struct {
-	name   string
-	format int // the oldest cluster format (the version of the cluster's data and protocol) that it runs on
+	name string
 	// setUp creates the cells, and may be called again if it fails.
 	setUp func(context.Context, *run) error
 	// requests are drawn with equal probability, so a common one is listed twice.
@@ -44,11 +43,6 @@ type featureState struct {
 
 // builder makes a request for a cell. It returns nil if the request does not apply to that cell. It runs with Set.mu held.
 type builder func(r *run, c *cell, rng *rand.Rand) *request
-
-// fromFormat limits a builder to a cluster format and later ones.
-func fromFormat(format int64, b builder) builder {
-	return onlyIf(func(r *run, _ *cell) bool { return r.clusterFormat.Load() >= format }, b)
-}
 
 // onlyIf limits a builder to the cells that meet a condition.
 func onlyIf(ok func(*run, *cell) bool, b builder) builder {
@@ -97,36 +91,32 @@ func cellFeatures() []feature {
 		},
 		{
 			name:     "ranges",
-			format:   5,
 			setUp:    makeRanges,
 			requests: []builder{read, read, writeWord, writeAll},
 			slowdown: 4,
 		},
 		{
 			name:     "names",
-			format:   6,
 			setUp:    makeNames,
 			requests: []builder{read, read, mallocNamed, makeBlock, freeByName, freeByName},
 			slowdown: 1,
 		},
 		{
-			name:   "transactions",
-			format: 5,
-			setUp:  makeTransactional,
+			name:  "transactions",
+			setUp: makeTransactional,
 			requests: []builder{
 				read, read, read, read,
 				remove, remove, onlyIf(isKey, putKey),
 				writeAll, writeAll, writeAll, onlyIf(isKey, writeOversized),
 				onlyIf(inMemory, swapGroup), onlyIf(inMemory, addToGroup),
-				fromFormat(message.UpdateFormat, onlyIf(isKey, incrementAll)),
+				onlyIf(isKey, incrementAll),
 				addAtomically, addAtomically,
 			},
 			slowdown: 1,
 		},
 		{
-			name:   "table keys",
-			format: 5,
-			setUp:  makeRecreated,
+			name:  "table keys",
+			setUp: makeRecreated,
 			requests: slices.Concat(keys, []builder{
 				putKey, inTransaction(putKey, putKey), recreateTable, race(putKeyIfUnchanged, putKeyIfAbsent),
 			}),
@@ -134,22 +124,19 @@ func cellFeatures() []feature {
 		},
 		{
 			name:     "overwrites",
-			format:   6,
 			setUp:    makeCrowded,
 			requests: []builder{read, putKey, race(putKeyIfUnchanged, putKeyIfUnchanged, putKeyUnlessTagged)},
 			slowdown: 4,
 		},
 		{
 			name:     "batches",
-			format:   6,
 			setUp:    makeKeysAndWords,
 			requests: []builder{read, readBatch, readBatch, writeBatch, writeBatch, remove},
 			slowdown: 1,
 		},
 		{
-			name:   "expiry",
-			format: 6,
-			setUp:  makeKeys,
+			name:  "expiry",
+			setUp: makeKeys,
 			requests: []builder{
 				read, read, read, read,
 				putKey, putKeyIfAbsent, putKeyIfUnchanged,
@@ -159,9 +146,8 @@ func cellFeatures() []feature {
 			slowdown: 1,
 		},
 		{
-			name:   "counters",
-			format: message.UpdateFormat,
-			setUp:  makeKeys,
+			name:  "counters",
+			setUp: makeKeys,
 			requests: []builder{
 				read, read, scanKeys, countRows,
 				increment, increment, increment, increment,
@@ -171,16 +157,14 @@ func cellFeatures() []feature {
 		},
 		{
 			name:     "key watches",
-			format:   6,
 			setUp:    makeKeys,
 			requests: slices.Concat(keys, []builder{writeAll, onlyIf(removable, removePrefix), putUnread}),
 			serve:    watchKeys,
 			slowdown: 1,
 		},
 		{
-			name:   "locks",
-			format: 6,
-			setUp:  makeLocks,
+			name:  "locks",
+			setUp: makeLocks,
 			requests: []builder{
 				read, read, acquire, acquire,
 				onlyIf(filled, renew), onlyIf(filled, release), onlyIf(filled, requireLock),
@@ -189,9 +173,8 @@ func cellFeatures() []feature {
 			slowdown: 1,
 		},
 		{
-			name:   "documents",
-			format: 5,
-			setUp:  makeDocuments(""),
+			name:  "documents",
+			setUp: makeDocuments(""),
 			requests: slices.Concat(
 				[]builder{interleave(onlyIf(removable, inTransaction(appendEntry, putDocument)), appendEntry, read)},
 				documents,
@@ -201,7 +184,6 @@ func cellFeatures() []feature {
 		},
 		{
 			name:     "live documents",
-			format:   5,
 			setUp:    makeDocuments(message.PagerLive),
 			requests: documents,
 			serve:    watchDocuments,
@@ -209,7 +191,6 @@ func cellFeatures() []feature {
 		},
 		{
 			name:     "custom pagers",
-			format:   6,
 			setUp:    makeDocuments(message.PagerCustom),
 			requests: documents,
 			serve:    servePager,
@@ -229,15 +210,14 @@ func cellFeatures() []feature {
 			setUp: makeLeased,
 			requests: slices.Concat(words, []builder{
 				takeLease, writeLeased, writeLeased, releaseLease, syncLease,
-				fromFormat(5, swapGroup), interleave(fromFormat(5, writeAll), takeLease, read),
-				fromFormat(6, readBatch), fromFormat(6, writeBatch),
+				swapGroup, interleave(writeAll, takeLease, read),
+				readBatch, writeBatch,
 			}),
 			slowdown: 1,
 		},
 		{
-			name:   "rows",
-			format: 6,
-			setUp:  makeRows(12, 4),
+			name:  "rows",
+			setUp: makeRows(12, 4),
 			requests: []builder{
 				read, countRows, exportRows, exportRows,
 				writeRows, writeRows, interleave(writeRows, read), addToRows,
@@ -246,35 +226,30 @@ func cellFeatures() []feature {
 		},
 		{
 			name:     "drops",
-			format:   6,
 			setUp:    makeRows(40),
 			requests: []builder{read, countRows, exportRows, onlyIf(filled, dropRows), onlyIf(empty, refillRows)},
 			slowdown: 3,
 		},
 		{
 			name:     "imports",
-			format:   6,
 			setUp:    makeBulk,
 			requests: []builder{changeBulk},
 			slowdown: 6,
 		},
 		{
 			name:     "values",
-			format:   5,
 			setUp:    makeValues,
 			requests: []builder{read, read, read, loadValue, loadValue, loadValue, remove},
 			slowdown: 2,
 		},
 		{
 			name:     "files",
-			format:   6,
 			setUp:    makeFiles,
 			requests: []builder{read, read, read, loadValue, loadValue, remove},
 			slowdown: 5,
 		},
 		{
 			name:     "deadlines",
-			format:   6,
 			setUp:    makeKeys,
 			requests: []builder{onlyIf(unused, raceDeadline)},
 			slowdown: 3,
@@ -287,14 +262,13 @@ func cellFeatures() []feature {
 func scenarioFeatures() []feature {
 	return []feature{
 		{
-			name:   "scenarios",
-			format: 6,
-			setUp:  makeScratch,
+			name:  "scenarios",
+			setUp: makeScratch,
 			requests: []builder{
 				play("batch malloc", mallocInBatch),
 				play("transactional malloc", mallocInTransaction),
 				play("renaming", renaming),
-				fromFormat(message.AccessByNameFormat, play("late access by name", lateAccess)),
+				play("late access by name", lateAccess),
 				play("key conditions", keyConditions),
 				play("copying", copying),
 				play("fencing", fencing),
@@ -308,9 +282,8 @@ func scenarioFeatures() []feature {
 			slowdown: 8,
 		},
 		{
-			name:   "model",
-			format: message.UpdateFormat,
-			setUp:  makeModel,
+			name:  "model",
+			setUp: makeModel,
 			requests: modelOf(
 				(*model).changeKey, (*model).changeKey,
 				(*model).scan, (*model).putBatch, (*model).removePrefix,
@@ -324,9 +297,8 @@ func scenarioFeatures() []feature {
 			slowdown: 3,
 		},
 		{
-			name:   "leased model",
-			format: message.UpdateFormat,
-			setUp:  makeModel,
+			name:  "leased model",
+			setUp: makeModel,
 			requests: modelOf(
 				(*model).lease, (*model).lease,
 				(*model).recall, (*model).recall,
@@ -336,39 +308,34 @@ func scenarioFeatures() []feature {
 		},
 		{
 			name:     "idle keys",
-			format:   6,
 			setUp:    makeIdle,
 			requests: []builder{alone(play("idle keys", checkIdle))},
 			slowdown: 20,
 		},
 		{
-			name:   "preallocation",
-			format: 6,
-			setUp:  makeScratch,
+			name:  "preallocation",
+			setUp: makeScratch,
 			requests: []builder{
 				play("preallocation", preallocated),
 				play("repeated malloc", repeatedMalloc),
-				fromFormat(message.RunTransactionsFormat, play("slow blocks", slowBlocks)),
+				play("slow blocks", slowBlocks),
 			},
 			slowdown: 10,
 		},
 		{
 			name:     "jobs",
-			format:   6,
 			setUp:    makeScratch,
 			requests: []builder{play("jobs", jobs)},
 			slowdown: 100,
 		},
 		{
 			name:     "snapshots",
-			format:   6,
 			setUp:    makeScratch,
 			requests: []builder{alone(play("snapshots", snapshots))},
 			slowdown: 400,
 		},
 		{
 			name:     "busy document",
-			format:   message.DedupFormat,
 			setUp:    makeDocuments(""),
 			requests: []builder{alone(play("busy document", busyDocument))},
 			slowdown: 200,

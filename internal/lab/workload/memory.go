@@ -299,13 +299,8 @@ func makeBlock(_ *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// freeByName looks the name up and then frees the address. In older formats the free does not check the name again, so the slower
-// of two concurrent requests could free the next allocation at that address. In those formats, the request therefore starts only
-// while no other uses the cell.
+// freeByName looks the name up and then frees the address.
 func freeByName(r *run, c *cell, _ *rand.Rand) *request {
-	if c.open > 0 && r.clusterFormat.Load() < message.FreeByNameFormat {
-		return nil
-	}
 	return &request{
 		name:  "free",
 		cells: []*cell{c},

@@ -113,7 +113,7 @@ func staleEdits(r *run, c *cell, rng *rand.Rand) *request {
 	if c.live || c.open > 0 { // the scenario cannot allow for the losses of a live document
 		return nil
 	}
-	if rng.IntN(4) > 0 || r.clusterFormat.Load() < message.DedupFormat { // one time in four, and not in older formats
+	if rng.IntN(4) > 0 { // it runs one time in four
 		return nil
 	}
 	return play("stale edits", editStaleVersions)(r, c, rng)

@@ -80,7 +80,7 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 		remove(x.Note, func(ctx context.Context, _ string) error { return h.DropSnapshot(ctx, x.ID) })
 	}
 
-	// The error is ignored, because older formats have no locks, and any lock that is missed here expires.
+	// The error is ignored, because any lock that is missed here expires.
 	locks, _, _ := h.Locks(ctx, s.cfg.Prefix, 100)
 	for _, l := range locks {
 		remove(l.Name, func(ctx context.Context, name string) error { return h.ReleaseLock(ctx, name, l.Token) })

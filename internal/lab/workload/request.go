@@ -202,7 +202,7 @@ func (r *run) newCaller(q *request, overHTTP bool, rng *rand.Rand) (by caller) {
 
 // takesKey reports whether a request may have an idempotency key.
 func (r *run) takesKey(q *request) bool {
-	if q.noKey || q.once || r.clusterFormat.Load() < message.DedupFormat {
+	if q.noKey || q.once {
 		return false
 	}
 	signedRegister := r.settings.Signed && q.cells[0].kind == registerCell
@@ -425,9 +425,7 @@ func (r *run) judgeFailure(q *request, by caller, op history.Op, x delivery) {
 		r.addFinding(history.Defect, "%s was refused although the heap has free space: %v", what, err)
 	case code == message.OutOfMemory && q.needsNoSpace() && !message.IsDiskFull(err):
 		r.addFinding(history.Defect, "%s was refused although it needs no space: %v", what, err)
-	// Locks have reserved space, so a full heap must not refuse them, unless the error says that the cluster needs an upgrade
-	// for that.
-	case code == message.OutOfMemory && q.cells[0].kind == lockCell && !strings.Contains(err.Error(), "`upgrade`"):
+	case code == message.OutOfMemory && q.cells[0].kind == lockCell:
 		r.addFinding(history.Defect, "%s was refused although locks have a reserve: %v", what, err)
 	case hindered(code) && !retries && x.overdue: // it ran out of time while other transactions blocked it
 	case code == message.OutOfMemory: // the heap may be full

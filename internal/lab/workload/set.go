@@ -50,17 +50,16 @@ type Config struct {
 	Skew     time.Duration // the largest difference between two clocks, apart from MaySkew
 }
 
-// Set runs the workloads on one cluster. Upgraded, Moved, Finish, Close and Remove must not overlap other calls, except those that
+// Set runs the workloads on one cluster. Moved, Finish, Close and Remove must not overlap other calls, except those that
 // begin and end windows.
 type Set struct {
-	cfg           Config
-	clock         *history.Recorder // used only for its stamps
-	settings      message.Settings  // of the cluster
-	cluster       string            // its ID, which the HTTP clients name
-	clusterFormat atomic.Int64      // the cluster's current data format, which an upgrade raises
-	weighted      atomic.Bool       // company 1 took the data of others when clusterFormat was set, and so had higher limits
-	values        atomic.Uint64     // makes each written value unique
-	snapshots     atomic.Uint64     // numbers the snapshots
+	cfg       Config
+	clock     *history.Recorder // used only for its stamps
+	settings  message.Settings  // of the cluster
+	cluster   string            // its ID, which the HTTP clients name
+	weighted  atomic.Bool       // company 1 took the data of others when the workloads started, and so had higher limits
+	values    atomic.Uint64     // makes each written value unique
+	snapshots atomic.Uint64     // numbers the snapshots
 
 	// The Go clients, which connect creates and all workloads share.
 	heaps        [2]*client.Heap // the ordinary ones
@@ -111,7 +110,7 @@ type run struct {
 	featureState
 }
 
-// Start sets up the workloads that the cluster's format supports, and starts them. The caller must call Close, even after an error.
+// Start sets up the workloads, and starts them. The caller must call Close, even after an error.
 func Start(ctx context.Context, cfg Config) (*Set, error) {
 	begin := time.Now()
 	cfg.Prefix = cmp.Or(cfg.Prefix, "w-")
@@ -126,7 +125,17 @@ func Start(ctx context.Context, cfg Config) (*Set, error) {
 			return s, fmt.Errorf("unknown workload %q: expected one of %s", name, strings.Join(Names(), ", "))
 		}
 	}
-	return s, s.Upgraded(ctx) // no workload is running yet, so this starts all that the format supports
+
+	if err := s.readWeight(ctx); err != nil {
+		return s, err
+	}
+	if err := s.setUpAll(ctx); err != nil {
+		return s, err
+	}
+	for _, r := range s.runs {
+		r.start()
+	}
+	return s, nil
 }
 
 // connect prepares s for the cluster that Config.Dial reaches.
@@ -154,12 +163,15 @@ func (s *Set) Moved(ctx context.Context) error {
 	s.Close()
 	s.connect(ctx)
 	lossy := s.forgetOldCluster()
+	if err := s.readWeight(ctx); err != nil {
+		return err
+	}
 
 	for _, r := range s.runs {
 		r.producer = s.cfg.Dial()
 		// Write the registers that the backup may lack, because the workload expects every register to exist.
 		for _, c := range r.cells {
-			mayBeMissing := s.omitted(c) || (lossy && c.kind == registerCell) // omitted: older formats' snapshots lack registers
+			mayBeMissing := lossy && c.kind == registerCell
 			if !mayBeMissing {
 				continue
 			}
@@ -170,7 +182,7 @@ func (s *Set) Moved(ctx context.Context) error {
 		}
 		r.start()
 	}
-	return s.Upgraded(ctx)
+	return nil
 }
 
 // forgetOldCluster discards what was learned from the cluster before a move. It reports whether the move is one that loses data.
@@ -193,25 +205,25 @@ func (s *Set) forgetOldCluster() (lossy bool) {
 	return lossy
 }
 
-// Upgraded starts the workloads that the cluster's format has not supported until now.
-func (s *Set) Upgraded(ctx context.Context) error {
+// readWeight finds out whether company 1 has higher limits than the guaranteed ones.
+func (s *Set) readWeight(ctx context.Context) error {
 	var d *message.Directory
-	for _, h := range s.heaps { // both clients must learn the new format
-		err := s.retry(ctx, func(ctx context.Context) (err error) {
-			d, err = h.Decided(ctx)
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("read the directory: %w", err)
-		}
+	err := s.retry(ctx, func(ctx context.Context) (err error) {
+		d, err = s.heaps[0].Decided(ctx)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("read the directory: %w", err)
 	}
+	s.weighted.Store(packing.Weight(d, 1) > 1)
+	return nil
+}
 
-	// Set up the new workloads. They are s.runs[first:], and start below, once the new format is stored.
-	first := len(s.runs)
+// setUpAll creates the objects of the selected workloads.
+func (s *Set) setUpAll(ctx context.Context) error {
 	for _, f := range features() {
-		started := slices.ContainsFunc(s.runs, func(r *run) bool { return r.name == f.name })
 		selected := s.cfg.Only == nil || slices.Contains(s.cfg.Only, f.name)
-		if started || f.format > d.Format() || !selected {
+		if !selected {
 			continue
 		}
 
@@ -231,12 +243,6 @@ func (s *Set) Upgraded(ctx context.Context) error {
 		s.mu.Lock()
 		s.runs = append(s.runs, r)
 		s.mu.Unlock()
-	}
-
-	s.clusterFormat.Store(int64(d.Format()))
-	s.weighted.Store(packing.Weight(d, 1) > 1)
-	for _, r := range s.runs[first:] {
-		r.start()
 	}
 	return nil
 }

@@ -27,13 +27,8 @@ func (s *Set) Snapshot() (saved *Saved, end func()) {
 	// announce calls the function for each cell. It returns the cell's operation, and whether the snapshot covers the cell.
 	return saved, s.announce(&saved.window, func(c *cell) (history.Op, bool) {
 		saved.versions[c] = s.newest[c].version
-		return history.Op{Do: history.Save, Old: saved.number, Blind: true}, !s.omitted(c)
+		return history.Op{Do: history.Save, Old: saved.number, Blind: true}, true
 	})
-}
-
-// omitted reports whether snapshots leave out a cell. That applies to registers, in data formats before message.BackupsFormat.
-func (s *Set) omitted(c *cell) bool {
-	return c.kind == registerCell && s.clusterFormat.Load() < message.BackupsFormat
 }
 
 // Restore announces that a snapshot is being restored (WORKLOAD3). The snapshot must include all running workloads. Call end when

@@ -245,10 +245,9 @@ func removePrefix(r *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// recreateTable drops the table and creates it again, so that other clients have an outdated schema in their caches. It needs
-// DedupFormat, because only then do directory changes have idempotency keys, without which a retry could drop the new table.
+// recreateTable drops the table and creates it again, so that other clients have an outdated schema in their caches.
 func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
-	if time.Since(r.recreated) < recreateEvery || r.clusterFormat.Load() < message.DedupFormat {
+	if time.Since(r.recreated) < recreateEvery {
 		return nil
 	}
 	r.recreated = time.Now()

@@ -115,9 +115,9 @@ func writeAll(r *run, c *cell, rng *rand.Rand) *request {
 	v := r.value()
 	changes := r.writes(cells, v)
 
-	// Occasionally exceed what older formats allow a transaction in one company, both in bytes and in items. Removing a long key
+	// Occasionally make the transaction large in one company, beyond both MaxData bytes and MaxItems items. Removing a long key
 	// that does not exist, many times over, does that without any effect.
-	if rng.IntN(100) == 0 && c.kind == keyCell && r.clusterFormat.Load() >= message.LargeTransactionsFormat {
+	if rng.IntN(100) == 0 && c.kind == keyCell {
 		longKey := fmt.Sprintf("%0*d", message.MaxData/message.MaxItems, v)
 		absent := client.TxChange{Kind: client.TxRemove, Table: r.object, Key: longKey}
 		changes = append(changes, slices.Repeat([]client.TxChange{absent}, message.MaxItems)...)

@@ -12,16 +12,13 @@ type versioned struct {
 	version   uint64
 	value     uint64 // 0 if the call does not tell
 	call, end int64  // the stamps of that call
-	reusable  bool   // the format lets a new table repeat the versions of a dropped one
 }
 
 // newestOf returns the highest version that any answer has shown for a cell.
 func (s *Set) newestOf(c *cell) versioned {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := s.newest[c]
-	v.reusable = c.dropped && c.kind == keyCell && s.clusterFormat.Load() < message.VersionFloorFormat // dropped: now and then
-	return v
+	return s.newest[c]
 }
 
 // checkVersion checks the version in the answer a, or for a lock its token (WORKLOAD7). earlier is the newest version that was
@@ -47,7 +44,7 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 		v.version = v.value
 		issues = q.chosen // only an acquisition creates a token
 	}
-	if v.version == 0 || earlier.reusable {
+	if v.version == 0 {
 		return
 	}
 
@@ -82,10 +79,10 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 // with higher versions. In that case, forgetUnknownVersions forgets the versions and tokens seen so far. s.mu is held.
 func (s *Set) forgetUnknownVersions() {
 	// taken is when the backup was made. It stays 0, so that every rollback counts, if the data came from a stale replica of
-	// unknown age, or if the cluster's format ignores the backup's generation.
+	// unknown age.
 	var taken int64
 	for _, w := range s.windows {
-		if w.restores != nil && w.isOpen() && s.clusterFormat.Load() >= message.MinGenerationFormat { // the restore of the backup
+		if w.restores != nil && w.isOpen() { // the restore of the backup
 			taken = w.restores.call
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -79,9 +78,6 @@ func abandonSwitches(r *run) {
 
 	open := oneOf(r.dice, "cluster", "live")                          // accepts ordinary writes
 	closed := oneOf(r.dice, slots.PagerReadOnly, message.PagerCustom) // refuses them
-	if directory.CanUseCustomPagers(r.directory()) != nil {           // the result is an error if the cluster cannot use them
-		closed = slots.PagerReadOnly
-	}
 
 	r.operate("create a namespace", switchTo(open))
 	abandon(closed, message.GET) // by its first GET, which reads a marker, the client has changed the directory

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/workload"
 	"dmalloc/internal/testing/testcluster"
@@ -22,14 +21,13 @@ import (
 
 // snapshot is a snapshot that the cluster has acknowledged, and must keep.
 type snapshot struct {
-	id     string
-	saved  *workload.Saved // the workloads' record of the snapshot, against which they check its contents
-	format int             // the cluster's data format when it was taken
+	id    string
+	saved *workload.Saved // the workloads' record of the snapshot, against which they check its contents
 }
 
 // keep records an acknowledged snapshot for the final checks.
 func (r *run) keep(id string, saved *workload.Saved) snapshot {
-	s := snapshot{id: id, saved: saved, format: r.directory().Format()}
+	s := snapshot{id: id, saved: saved}
 	r.note("snapshot %.8s is complete", id)
 	r.snapshots = append(r.snapshots, s)
 	return s
@@ -96,11 +94,8 @@ func restore(r *run) {
 
 	// In a sequence (Operation.drawn), restore up to three more snapshots, chosen at random.
 	for n := r.dice.IntN(4); r.cfg.Operation.drawn && n > 0; n-- {
-		other := oneOf(r.dice, r.snapshots...)
-		if other.format == s.format { // an older one lacks the objects of some workloads
-			r.pass(r.between(0, time.Second))
-			r.restore(other)
-		}
+		r.pass(r.between(0, time.Second))
+		r.restore(oneOf(r.dice, r.snapshots...))
 	}
 }
 
@@ -129,16 +124,10 @@ func (r *run) restore(s snapshot) {
 		return
 	}
 
-	// The first attempt has failed. In older formats, changes to names do not wait for a restore, and so can starve it (a
-	// documented limit). Pause the load in that case.
-	if !directory.YieldsToRestore(r.directory(), message.NAME) {
-		resume := r.load.Pause()
-		defer resume()
-	}
 	r.await("finish the restore", func(ctx context.Context) error {
 		d := r.directory()
 		committed := d.Fence() != fence
-		if committed && directory.FinishesRestores(d) { // the nodes complete it without the client
+		if committed && !d.Settings.Signed { // the nodes complete it without the client, unless the registers are signed
 			r.awaitHealth()
 			return nil
 		}
@@ -172,13 +161,10 @@ func killedRestore(r *run) {
 }
 
 // scheduleSnapshots sets a schedule, by which the cluster takes snapshots and removes the old ones. The schedule must not remove
-// any other snapshots. In the latest format, it also writes each snapshot to a backup file.
+// any other snapshots. It also writes each snapshot to a backup file.
 func scheduleSnapshots(r *run) {
 	const keep = 2
-	schedule := message.Schedule{EveryMS: 1000, Keep: keep}
-	if current(r.directory()) { // the latest format
-		schedule.To = r.T.TempDir()
-	}
+	schedule := message.Schedule{EveryMS: 1000, Keep: keep, To: r.T.TempDir()}
 	r.command("schedule snapshots", func(ctx context.Context, c *client.Conn) error { return c.Schedule(ctx, schedule) })
 
 	// Poll until the schedule has replaced both a snapshot and a file.
@@ -204,16 +190,14 @@ func scheduleSnapshots(r *run) {
 		if len(seen) <= keep || !slices.Equal(listed, seen[len(seen)-keep:]) {
 			return errors.New("it has not replaced its oldest snapshot")
 		}
-		if schedule.To != "" && (len(written) <= keep || len(files) != keep) {
+		if len(written) <= keep || len(files) != keep {
 			return fmt.Errorf("it has written %d files, and keeps %q", len(written), files)
 		}
 		return nil
 	})
 
 	r.operate("end the schedule", func(ctx context.Context) error { return r.admin.Schedule(ctx, message.Schedule{}) })
-	if schedule.To != "" {
-		r.loadOldestBackup(schedule.To)
-	}
+	r.loadOldestBackup(schedule.To)
 }
 
 // loadOldestBackup loads the oldest backup file of a schedule that has ended. The loaded snapshot must no longer count as
@@ -245,7 +229,7 @@ func backUp(r *run) {
 	defer endRestore()
 	r.fault("all nodes are lost")
 	r.Kill(r.running()...)
-	r.moveToNewCluster(last.format, files...)
+	r.moveToNewCluster(files...)
 	r.snapshots = append(r.snapshots, base, last)
 }
 
@@ -261,17 +245,11 @@ func (r *run) save(id, since string) []byte {
 }
 
 // moveToNewCluster replaces the stopped cluster, loads snapshot files, restores the last, and has the workloads continue.
-func (r *run) moveToNewCluster(format int, files ...[]byte) {
+func (r *run) moveToNewCluster(files ...[]byte) {
 	if r.cfg.Operation.drawn && !r.Settings.Signed { // the workloads rely on the settings, but not on the size
 		r.world.nodes = oneOf(r.dice, r.world.nodes, 3)
 	}
-	d := r.truth.sample().last().directory // the last directory of the old cluster, which can no longer be asked
-	// If the old cluster has ever been restored or recovered, a new cluster with an older format would refuse a second
-	// restore until it is upgraded.
-	if d.Generations() > 0 {
-		format = max(format, message.MinGenerationFormat)
-	}
-	r.use(r.world.start(r.T, r.Network, testcluster.Format(format)))
+	r.use(r.world.start(r.T, r.Network))
 	r.note("start a new cluster: %s", message.JSON(r.Settings))
 
 	allowSnapshots := r.withoutSnapshots()

@@ -27,7 +27,7 @@ func recoverable(d *message.Directory) bool {
 	fewReplicas := s.Replicas == 3 && d.Registers.Replicas < 5 // two lost nodes can be a majority
 	// A negative ReplaceAfter means that dead nodes are never replaced.
 	unchangedByOutage := s.ReplaceAfter < 0 && s.Acks != "all"
-	return fewReplicas && unchangedByOutage && d.Format() >= message.LostPrepareFormat
+	return fewReplicas && unchangedByOutage
 }
 
 // recover loses two of a company's three owners, and recovers every company that has lost its majority with them, one after the
@@ -135,8 +135,7 @@ func recoverRegisters(r *run) {
 func salvage(r *run) {
 	r.checkCluster() // the final checks, because this cluster is about to be replaced
 	ids := r.running()
-	lost := r.tolerated()                                        // the salvage leaves out ids[:lost]
-	format := max(r.directory().Format(), message.BackupsFormat) // a salvaged file has registers, which need this format
+	lost := r.tolerated() // the salvage leaves out ids[:lost]
 	// Sometimes make one of the survivors stale.
 	if lost > 0 && r.Settings.ReplaceAfter < 0 && r.dice.IntN(2) == 0 {
 		r.fault("kill node %s", ids[lost]) // the other survivors have what it misses
@@ -151,7 +150,7 @@ func salvage(r *run) {
 	end()
 	endRestore := r.load.Restore(saved)
 	defer endRestore()
-	r.moveToNewCluster(format, r.salvage(ids[lost:]))
+	r.moveToNewCluster(r.salvage(ids[lost:]))
 }
 
 // salvageCopies copies the data directories of the running nodes at several busy instants, as if all had crashed. It salvages
@@ -191,7 +190,7 @@ func salvageStale(r *run) {
 	r.PowerOff(r.dice, ids[1:]...)
 	endLoss := r.load.MayLoseAll()
 	defer endLoss()
-	r.moveToNewCluster(d.Format(), r.salvage(survivors))
+	r.moveToNewCluster(r.salvage(survivors))
 }
 
 // salvage returns a snapshot file of what survives on some nodes.

@@ -88,7 +88,7 @@ func (r *run) moveSomeSlots() {
 		return
 	}
 	// A move needs two companies besides the directory.
-	canMove := len(d.Tables) > 0 && len(d.Companies) >= 3 && d.Format() >= message.SlotMovesFormat
+	canMove := len(d.Tables) > 0 && len(d.Companies) >= 3
 	if !canMove {
 		return
 	}

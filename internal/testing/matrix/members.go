@@ -213,5 +213,5 @@ func (r *run) writeRegister(address uint64, value string) {
 
 // mirrored reports whether three nodes each have everything, and two can go on alone.
 func mirrored(d *message.Directory) bool {
-	return current(d) && survivesANode(d) && len(d.Nodes) == 3
+	return survivesANode(d) && len(d.Nodes) == 3
 }

@@ -95,13 +95,10 @@ func commonOperations() []Operation {
 		{Name: "recover registers", perform: outage(recoverRegisters), nodes: 5, family: members, fits: recoverable},
 		{Name: "salvage", perform: outage(salvage), family: backups},
 		{Name: "salvage from stale nodes", perform: outage(salvageStale), nodes: 3, family: backups, fits: recoverable},
-		{Name: "upgrade", perform: upgrade, options: format(5), family: members, fits: outdated},
-		{Name: "upgrade from format 6", perform: upgrade, options: format(6)},
-		{Name: "upgrade from format 7", perform: upgrade, options: format(7)},
-		{Name: "upgrade from format 8", perform: upgrade, options: format(8)},
+		{Name: "upgrade", perform: upgrade, options: format(message.PreviousFormat), family: members, fits: outdated},
 		{Name: "full heap", perform: fullHeap, family: resources},
 		{Name: "nearly full disk", perform: nearlyFullDisk, family: resources},
-		{Name: "change of memory", perform: changeMemory, family: resources, fits: current},
+		{Name: "change of memory", perform: changeMemory, family: resources},
 		{Name: "another cluster", perform: outage(anotherCluster), family: outages, fits: hasOriginalNodes},
 		{Name: "trace", perform: outage(traceKill), family: outages, fits: replicated},
 		{Name: "full packed heap", perform: fullHeap, packed: true},
@@ -120,7 +117,7 @@ func rareOperations() []Operation {
 		{Name: "storm", perform: outage(storm), nodes: 3, family: outages, overlaps: true},
 		{Name: "restores", perform: restore, family: backups, overlaps: true},
 		{Name: "backup to a new cluster", perform: outage(backUp), family: backups},
-		{Name: "salvage copies", perform: outage(salvageCopies), family: backups, fits: current},
+		{Name: "salvage copies", perform: outage(salvageCopies), family: backups},
 		{Name: "scheduled snapshots", perform: scheduleSnapshots, family: backups},
 		{Name: "destroy the tolerated nodes", perform: outage(destroyTolerated), family: members, fits: replicated},
 		{
@@ -147,7 +144,7 @@ func rareOperations() []Operation {
 		{Name: "move registers", perform: spreadRegisters, nodes: 4, family: members, fits: hasSpareNode},
 		{Name: "change of replicas", perform: outage(changeReplicas), nodes: 5, family: members, fits: canChangeReplicas},
 		{Name: "master", perform: chooseMaster, family: members},
-		{Name: "compaction", perform: func(r *run) { r.whileCompacting(outage(kill)) }, family: resources, fits: current},
+		{Name: "compaction", perform: func(r *run) { r.whileCompacting(outage(kill)) }, family: resources},
 		{Name: "spanning allocation", perform: spanCompanies, family: resources, fits: canSpan},
 		{Name: "damaged snapshots", perform: outage(damageSnapshots), family: backups, fits: replicated},
 		{Name: "damaged snapshot files of a running node", perform: damageRunningNode, family: backups, fits: replicated},
@@ -177,7 +174,6 @@ func rareOperations() []Operation {
 		{Name: "slow client", perform: slowClient, family: resources},
 		{Name: "idle", perform: idle, family: resources},
 		{Name: "abandoned upload", perform: abandonUpload, family: resources},
-		{Name: "killed restore in format 7", perform: killedRestore, options: []testcluster.Option{testcluster.Format(7)}},
 		{Name: "crash before replying", perform: outage(crashBeforeReplying), family: outages},
 	}
 }
@@ -192,10 +188,7 @@ func (op Operation) possibleIn(d *message.Directory, running int) bool {
 	return running >= op.nodes && (op.fits == nil || op.fits(d))
 }
 
-// current reports whether the cluster has the latest data format.
-func current(d *message.Directory) bool { return d.Format() == message.LatestFormat }
-
-func outdated(d *message.Directory) bool { return !current(d) }
+func outdated(d *message.Directory) bool { return d.Format() < message.LatestFormat }
 
 func replicated(d *message.Directory) bool { return d.Settings.Replicas >= 3 }
 
@@ -293,13 +286,8 @@ func rollingRestart(r *run) {
 // cluster has data of both formats.
 func upgrade(r *run) {
 	rollingRestart(r)
-	// Some workloads start only after the upgrade, so a snapshot from before that would lack their objects.
-	allowSnapshots := r.withoutSnapshots()
-	defer allowSnapshots()
 	r.command("upgrade", func(ctx context.Context, c *client.Conn) error {
 		_, err := c.Control.Upgrade(ctx)
 		return err
 	})
-	r.calm()
-	r.await("start the other workloads", r.load.Upgraded)
 }

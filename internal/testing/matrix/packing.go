@@ -28,5 +28,5 @@ func widen(r *run) {
 // canWiden reports whether the cluster is packed and has an unused company. Widened+1 companies are in use, besides the
 // directory.
 func canWiden(d *message.Directory) bool {
-	return current(d) && d.Settings.Packed && d.Widened+2 < len(d.Companies)
+	return d.Settings.Packed && d.Widened+2 < len(d.Companies)
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -21,10 +20,6 @@ const pendingName = "pending"
 
 // killWithPendingName kills an owner of a company while a new name there waits for the directory. It then frees the name.
 func (r *run) killWithPendingName(company message.CompanyID, owner message.NodeID) {
-	if !directory.HasTags(r.directory()) { // the format does not tie names to allocations
-		r.Kill(owner)
-		return
-	}
 	claimed := make(chan struct{}, 1) // signaled when a node is about to record the name
 	killed := make(chan struct{})
 	// Make that node wait until the owner is killed. The trace function of its client runs before the NAME request is sent.

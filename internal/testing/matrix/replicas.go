@@ -11,10 +11,10 @@ import (
 	"dmalloc/message"
 )
 
-// canChangeReplicas reports whether the cluster has the latest format, and a fixed number of replicas for which it has enough
+// canChangeReplicas reports whether the cluster has a fixed number of replicas for which it has enough
 // nodes. With --learn, that number follows the number of nodes instead (OnEveryNode).
 func canChangeReplicas(d *message.Directory) bool {
-	return current(d) && !ring.OnEveryNode(d.Settings) && len(d.Present()) >= d.Settings.Replicas
+	return !ring.OnEveryNode(d.Settings) && len(d.Present()) >= d.Settings.Replicas
 }
 
 // changeReplicas changes the number of replicas, and then changes it back, because the other operations rely on the original

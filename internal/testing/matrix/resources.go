@@ -68,7 +68,7 @@ func fullHeap(r *run) {
 
 	// Allocate blocks of each size until none fits, and then go on with a smaller size.
 	var blocks []message.Addr
-	keyed := r.dice.IntN(2) == 0 && current(r.directory())
+	keyed := r.dice.IntN(2) == 0
 	for size := uint64(4 << 20); size >= 16; size /= 8 {
 		for full := false; !full; {
 			h := r.admin.Heap
@@ -88,12 +88,10 @@ func fullHeap(r *run) {
 			})
 		}
 	}
-	if current(r.directory()) { // the latest format
-		r.fillTables()
-		defer r.await("drop the table", func(ctx context.Context) error {
-			return unlessMissing(r.admin.DropTable(ctx, fillerTable))
-		})
-	}
+	r.fillTables()
+	defer r.await("drop the table", func(ctx context.Context) error {
+		return unlessMissing(r.admin.DropTable(ctx, fillerTable))
+	})
 	resume()
 
 	r.fault("the heap is full")

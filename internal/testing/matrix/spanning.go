@@ -15,8 +15,8 @@ import (
 
 const spanningName = "spanning"
 
-// canSpan reports whether the cluster has the latest format, and at least three companies besides the directory.
-func canSpan(d *message.Directory) bool { return current(d) && len(d.Companies) > 3 }
+// canSpan reports whether the cluster has at least three companies besides the directory.
+func canSpan(d *message.Directory) bool { return len(d.Companies) > 3 }
 
 // spanCompanies allocates, uses and frees a block that is too large for any one company. No workload can do that, because the
 // other workloads need space too.

@@ -143,7 +143,7 @@ func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 func drawSettings(seed uint64) testcluster.Option {
 	return func(s *message.Settings) {
 		dice := rand.New(rand.NewPCG(seed, 0))
-		formats := append(slices.Repeat([]int{message.LatestFormat}, 16), 8, 5, 6, 7) // an older format in one of five clusters
+		formats := append(slices.Repeat([]int{message.LatestFormat}, 4), message.PreviousFormat) // an older format in one of five clusters
 		s.Version = oneOf(dice, formats...)
 		s.Replicas = min(s.Nodes, oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 5))
 		s.RegisterReplicas = min(s.Nodes, oneOf(dice, 3, 3, 5))

@@ -29,9 +29,12 @@ func (s sites) initial(id int) message.Site {
 	return site
 }
 
+// foundersZonesSince is the first format whose settings list the founders' zones. No release wrote them for an older one.
+const foundersZonesSince = 8
+
 // found is the option that gives the cluster's initial nodes, its founders, their zones.
 func (s sites) found(settings *message.Settings) {
-	if s.zones <= 0 || settings.Version < message.ZonesFormat {
+	if s.zones <= 0 || settings.Version < foundersZonesSince {
 		return
 	}
 	for id := range settings.Nodes {
@@ -45,7 +48,7 @@ func canLoseZone(d *message.Directory) bool {
 		n := min(replicas, len(d.Present()))
 		return n == 3 || n >= 5 // with 1, 2 or 4 replicas, one zone would have at least half of them
 	}
-	if !current(d) || !enough(ring.CompanyFactor(d)) || !enough(ring.RegisterFactor(d)) {
+	if !enough(ring.CompanyFactor(d)) || !enough(ring.RegisterFactor(d)) {
 		return false
 	}
 	return !d.Chosen && !d.Settings.Signed && d.Settings.Acks != "all" // Chosen: a user has fixed the nodes of the registers
