@@ -6,7 +6,6 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/client/names"
 	"dmalloc/client/proofs"
 	"dmalloc/message"
 )
@@ -53,9 +52,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 
 	// Send the same message under the same sequence number. Only its age has changed.
 	m := doubt.m
-	if h.directory().Format() >= message.AttemptFormat { // in an older data format, requests carry no age
-		m.Attempt = m.Attempt.After(time.Since(doubt.since))
-	}
+	m.Attempt = m.Attempt.After(time.Since(doubt.since))
 	const mayBeApplied = true
 	got := h.resume(ctx, doubt.company, &m, mayBeApplied)
 	h.releaseSeq(doubt.company, &m, got.err != nil) // without a final reply, the change stays in doubt
@@ -78,10 +75,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 			State:   message.Allocated,
 			Blocks:  h.withNodes(reply.Blocks),
 		}
-		name := string(m.Data) // empty if the allocation has none
-		// names.Finish registers the name, unless the company has already done so.
-		allocation, err := names.Finish(ctx, h.NameClient, allocation, name, reply)
-		return Repeated{Op: message.MALLOC, Allocation: allocation}, err
+		return Repeated{Op: message.MALLOC, Allocation: allocation}, nil
 	}
 	return r, nil
 }

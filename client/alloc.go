@@ -277,7 +277,7 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		Blocks:  h.withNodes(answer.Blocks),
 		Acks:    o.Acks,
 	}
-	return names.Finish(ctx, h.NameClient, x, o.Name, answer) // registers the name, unless the company has already done so
+	return x, nil
 }
 
 // mallocSpanning allocates size bytes in several companies, with a two-phase commit (package message, section 5). The
@@ -366,8 +366,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 		h.noteAllocated(b.Company, b.Size)
 	}
 	a.Blocks = h.withNodes(a.Blocks)
-	a, err = names.Finish(ctx, h.NameClient, a, o.Name, answer)
-	return a, false, cmp.Or(err, receiptErr)
+	return a, false, receiptErr
 }
 
 // abortTimeout limits the cleanup of a failed transaction, which runs even after the caller's context has ended.

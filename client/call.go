@@ -27,9 +27,8 @@ type callResult struct {
 // a failed link instead, and the client would retry on other nodes until its deadline.
 func (h *Heap) refuseOversized(m *message.Message) *message.Message {
 	limit := message.MaxData
-	// Newer data formats allow more data in the messages of a transaction, but never in those to the directory.
-	if len(m.Data) > limit && m.Company != directoryCompany {
-		limit = min(m.Op.DataLimit(), message.PartBytes(h.directory().Format()))
+	if m.Company != directoryCompany { // the messages of a transaction may be larger, but never those to the directory
+		limit = m.Op.DataLimit()
 	}
 	if len(m.Data) <= limit {
 		return nil

@@ -8,7 +8,6 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
 	"dmalloc/internal/command/byname"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -66,10 +65,9 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 		// Two refusals prove by themselves that another client has interfered. They never become final, even if the next lookup
 		// returns the same address, which may have been freed and used again:
 		//
-		//   - The name was in use, but its block is gone. In a cluster that ties names to allocations (HasTags), the block must
-		//     have been freed just now. In an older one, a name can outlive its block, and retrying would never end.
+		//   - The name was in use, but its block is gone. A name ends with its allocation, so the block was freed just now.
 		//   - The name was free, but the allocation found it taken.
-		freed := (code == message.NotAllocated || code == message.AlreadyFree) && directory.HasTags(h.directory())
+		freed := code == message.NotAllocated || code == message.AlreadyFree
 		createdByOther := a == 0 && code == message.Taken
 		if freed || createdByOther {
 			refusal = nil
@@ -94,7 +92,7 @@ func existingBlock(ctx context.Context, h *Heap, a message.Addr, size uint64, o 
 // reaching another allocation at those addresses:
 //
 //   - If a named allocation is freed or loses its name in between, every read, change and transaction on its bytes fails with
-//     NotAllocated. Before data format 9, only Free does.
+//     NotAllocated.
 //   - If the heap is restored in between, the requests fail with Unavailable.
 //
 // A request that fails in this way changes nothing.
@@ -134,8 +132,8 @@ func (o MallocOptions) setName(m *message.Message, d *message.Directory) {
 	}
 }
 
-// SetName adds a name to the directory. A cluster of data format 5 does not check that the allocation exists. If remove is set,
-// SetName removes the name instead, provided that it has the given address or that address is 0.
+// SetName adds a name to the directory. If remove is set, SetName removes the name instead, provided that it has the given
+// address or that address is 0.
 func (f ForNodes) SetName(ctx context.Context, n message.Name, remove bool) error {
 	return names.Set(ctx, f.h.NameClient, n, remove)
 }

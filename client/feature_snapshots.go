@@ -55,12 +55,8 @@ func (c caller) ReadNote(ctx context.Context, number uint32) ([]byte, error) {
 	return registers.ReadNote(ctx, c.h.RegisterClient, number)
 }
 
-func (c caller) WriteNote(ctx context.Context, number uint32, value []byte) error {
-	return registers.WriteNote(ctx, c.h.RegisterClient, number, value)
-}
-
-func (c caller) UnfinishedRestore(ctx context.Context, d *message.Directory) (*message.Restore, error) {
-	return snapshots.UnfinishedRestore(ctx, c.h.SnapshotClient, d)
+func (c caller) EraseNote(ctx context.Context, number uint32) error {
+	return registers.EraseNote(ctx, c.h.RegisterClient, number)
 }
 
 func (c caller) WholeTables(ctx context.Context, all []message.Table) []message.Table {

@@ -67,7 +67,7 @@ func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 }
 
 // Without its age, a retry whose reply was evicted would be applied again.
-func TestRetryStatesItsAgeAfterAnUpgrade(t *testing.T) {
+func TestRetryStatesItsAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := open(t, scripted{1: redirectTo(0), 2: redirectTo(0), 0: func(m *message.Message) *message.Message {
 			if m.Attempt.Age < 1000 {
@@ -75,10 +75,6 @@ func TestRetryStatesItsAgeAfterAnUpgrade(t *testing.T) {
 			}
 			return m.Answer(message.TooOld, "")
 		}})
-		before, after := threeNodes(), threeNodes()
-		before.Settings.Version, after.Settings.Version = message.AttemptFormat-1, message.AttemptFormat
-		h.setDirectory(before)
-		time.AfterFunc(time.Second, func() { h.setDirectory(after) })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if _, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize); message.CodeOf(err) != message.TooOld {

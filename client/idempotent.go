@@ -8,7 +8,6 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company/evicted"
 	"dmalloc/message"
 )
@@ -96,8 +95,7 @@ func (h *Heap) unkeyed() *Heap {
 // them. These operations stay under the key:
 //
 //   - those that are not safe to apply twice (evicted.AtMostOnce), and changes of the directory;
-//   - FINISH, which only ever follows the request's own change. In data format 5, its stored reply has the outcome of naming an
-//     allocation.
+//   - FINISH, which only ever follows the request's own change.
 func (h *Heap) sender(op message.Op) *Heap {
 	if h.key == nil || evicted.AtMostOnce(op) || op == message.FINISH || op.Spec().Target == message.ToDirectory {
 		return h
@@ -111,7 +109,7 @@ func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Al
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Allocation{}, err
 	}
-	if !idempotency.CanPin(caller(f)) { // there is no key, or the cluster's format is too old to store results
+	if f.h.key == nil {
 		return f.h.unkeyed().Lookup(ctx, a)
 	}
 
@@ -138,7 +136,7 @@ func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, 
 }
 
 // CanRemember checks that a Heap from Idempotent deduplicates changes of the directory or, if register is set, register writes.
-// Unsupported means that the cluster needs an upgrade for that, and InvalidArgument that its registers are signed.
+// InvalidArgument means that the registers are signed.
 func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -146,5 +144,5 @@ func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
 	if register && f.h.directory().Settings.Signed {
 		return message.Errorf(message.InvalidArgument, "writes to signed registers do not support idempotency keys, because only the node that signed a write can retry it; nothing was changed; send the request without the key")
 	}
-	return rpc.Supports(ctx, caller(f), directory.CanDeduplicate)
+	return nil
 }

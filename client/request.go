@@ -37,7 +37,7 @@ type request struct {
 	attempts attemptSet // the attempts in flight (attempt.go)
 	outcome  outcome    // what is known about the outcome (outcome.go)
 
-	timed     bool               // needsAge was true from the start, so every attempt states the request's age
+	timed     bool               // it must be applied at most once, so every attempt states the request's age
 	planned   *message.Directory // the directory that request.fence last checked it against; nil if a restore cannot affect it
 	endedTxns []message.Txn      // prepared transactions that blocked a read, and had ended at their home companies
 	notified  bool               // the user was told that the request is waiting
@@ -131,7 +131,9 @@ func (h *Heap) request(ctx context.Context, company message.CompanyID, m *messag
 	r.route.init(company, h.leaders)
 	r.attempts.inFlight = r.attempts.inFlightBuf[:0]
 	r.outcome.logged = m.Op.Logged()
-	r.timed = r.needsAge()
+	// A company stores replies for deduplication, but may evict them. The request's age lets it refuse a retry whose first reply it
+	// may have evicted, instead of applying the request again.
+	r.timed = evicted.AtMostOnce(m.Op)
 
 	m.Company = company
 	if r.timed && h.parent != nil { // the caller may have made earlier attempts under the same idempotency key
@@ -390,29 +392,14 @@ func (r *request) notifyIfSlow(ctx context.Context) {
 	}
 }
 
-// needsAge reports whether the attempts must state the request's age. A company stores replies for deduplication, but may evict
-// them. The age lets it refuse a retry whose first reply it may have evicted, instead of applying the request again. That matters
-// for operations that must be applied at most once, and requires a data format that accepts an age.
-func (r *request) needsAge() bool {
-	return evicted.AtMostOnce(r.m.Op) && r.h.directory().Format() >= message.AttemptFormat
-}
-
 // currentAge returns the field Attempt for a transmission that is sent now. That field has the request's age, which is the time
 // since it was first sent. The age stays 0 until the request may have been applied. It is not 0 to begin with if the caller has
 // made earlier attempts under the same idempotency key.
 func (r *request) currentAge() message.Attempt {
 	stated := r.m.Attempt
 	if !r.timed {
-		if !r.needsAge() {
-			return stated
-		}
-		// Compatibility: the client has learned of a format upgrade while it was retrying. Do what Heap.request does for a
-		// request that is timed from the start.
-		if r.h.parent != nil {
-			stated = r.h.attempt.At(r.begin)
-		}
+		return stated
 	}
-
 	if stated.Age != 0 || r.mayBeApplied() {
 		return stated.After(time.Since(r.begin))
 	}

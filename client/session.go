@@ -16,7 +16,6 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -50,13 +49,8 @@ const maxSessionBytes = 64 << 20
 
 // Begin starts an optimistic transaction that lasts until Commit or Abort. It takes no locks: if others change what it has read,
 // Commit fails with Conflict. If the program dies, nothing is committed. Atomically is simpler and faster, and retries by itself.
-//
-// Unsupported means that the cluster uses an older format, which has no transactions.
 func (h *Heap) Begin(ctx context.Context) (*Session, error) {
 	if err := scope.Refuse(ctx); err != nil {
-		return nil, err
-	}
-	if err := rpc.Supports(ctx, caller{h}, directory.CanTransact); err != nil {
 		return nil, err
 	}
 	s := &Session{h: h, id: idempotency.NewID(), sent: map[message.CompanyID]uint64{}}
@@ -192,7 +186,7 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 	}
 
 	c := x.Blocks[0].Company
-	if err := s.h.keys.CheckTxSize(tx.ctx, c, 0, s.sent[c]+n); err != nil { // 0 items: only the bytes are checked here
+	if err := s.h.keys.CheckTxSize(c, 0, s.sent[c]+n); err != nil { // 0 items: only the bytes are checked here
 		return err
 	}
 	s.sent[c] += n

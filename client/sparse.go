@@ -45,7 +45,7 @@ func (h *Heap) readSparse(ctx context.Context, p []byte, a message.Addr) error {
 }
 
 func (h *Heap) writeSparse(ctx context.Context, p []byte, a message.Addr) error {
-	if idempotency.CanPin(caller{h}) {
+	if h.key != nil {
 		return h.writeSparseKeyed(ctx, p, a)
 	}
 	r, err := h.findSparse(ctx, "write", len(p), a)

@@ -16,7 +16,6 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
@@ -101,9 +100,6 @@ func (h *Heap) Transact(ctx context.Context, t Transaction) (Committed, []TxResu
 	if err := scope.Refuse(ctx); err != nil {
 		return Committed{}, nil, err
 	}
-	if err := rpc.Supports(ctx, caller{h}, directory.CanTransact); err != nil {
-		return Committed{}, nil, err
-	}
 	if len(t.If)+len(t.Do) == 0 {
 		return Committed{}, nil, message.Errorf(message.InvalidArgument, "the transaction is empty: it has no checks and no changes")
 	}
@@ -142,7 +138,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 
 	// recalled asks the directory for the result of an earlier repetition, and stores it in out.
 	recalled := func() bool {
-		if !idempotency.CanPin(caller{h}) {
+		if h.key == nil {
 			return false
 		}
 		soon, cancel := rpc.WithTimeout(ctx, caller{h}, resultWait)
@@ -202,7 +198,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 
 	versionsStored := tx.fillVersions(out.Results)
 	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changedCompanies()}
-	if !idempotency.CanPin(caller{h}) { // there is no key, or the cluster's format is too old to store results
+	if h.key == nil {
 		return out, nil
 	}
 

@@ -16,7 +16,6 @@ import (
 	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/client/names"
 	"dmalloc/internal/command/scatter"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/wait"
@@ -281,7 +280,7 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 	}
 
 	for c, b := range all {
-		if err := tx.h.keys.CheckTxSize(tx.ctx, c, items[c], uint64(len(b))); err != nil {
+		if err := tx.h.keys.CheckTxSize(c, items[c], uint64(len(b))); err != nil {
 			return nil, err
 		}
 	}
@@ -419,9 +418,7 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 	// everyOwner says that the commit must not return until the participants' owners have applied it. The cluster's setting
 	// `--acks all` demands that, and so can a participant in its reply to PREPARE.
 	var everyOwner atomic.Bool
-	allByDefault := message.AcksDefault.All(h.directory().Settings.Acks)
-	// Compatibility: in data format 5, a participant removes a freed allocation's name only in phase two, so wait for that too.
-	everyOwner.Store(allByDefault || names.RemovedLate(h.directory(), all))
+	everyOwner.Store(message.AcksDefault.All(h.directory().Settings.Acks))
 	errs := make([]error, len(others)) // kept in order, so that the combined error does not depend on which reply came first
 	_ = wait.Each(others, func(c message.CompanyID) error {
 		p := tx.request(message.PREPARE, c, all[c])

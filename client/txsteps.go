@@ -243,7 +243,7 @@ func (h *Heap) commitOnce(
 // generations in the directory, and each repetition compares them with the current ones. A failure to reach the directory fails
 // the transaction only if one of its companies has been recovered.
 func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message.CompanyID) error {
-	if !h.attempt.Ageless() || !idempotency.CanPin(caller{h}) { // Ageless: it has a key, but does not state its age
+	if !h.attempt.Ageless() || h.key == nil { // Ageless: it has a key, but does not state its age
 		return nil
 	}
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
 	"dmalloc/internal/core/registers/signed"
@@ -138,9 +137,6 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 
 	notGivenUp := func(n message.NodeID) bool { return !slices.Contains(lost, n) }
 	switch {
-	case directory.CanRecoverRegisters(d) != nil:
-		r.Refused = fmt.Sprintf("the cluster uses data format %d, which does not support that; "+
-			"stop all nodes, run `dmalloc snap salvage FILE --data DIR`, and restore that file in a new cluster", d.Format())
 	case d.Settings.Signed && len(r.nodes) < wanted:
 		r.Refused = fmt.Sprintf("signed registers need %d nodes, but only %d are reachable; add nodes, then run `recover registers`",
 			wanted, len(r.nodes))

@@ -9,7 +9,6 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/command/multistep"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/message"
@@ -20,10 +19,6 @@ import (
 //
 // InvalidArgument means that too few nodes are running, and OutOfMemory that the data would not fit. Nothing was changed then.
 func (ac AdminClient) SetReplicas(ctx context.Context, n int) error {
-	if err := rpc.Supports(ctx, ac.backend, directory.CanSetReplicas); err != nil { // the data format may be too old
-		return err
-	}
-
 	// Under an idempotency key, Once commits the change at most once. The function must use the Backend that it receives.
 	err := idempotency.Once(ctx, ac.backend, message.REPLICAS, func(b Backend) error {
 		m, err := New(b).planReplicas(ctx, n)

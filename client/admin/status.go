@@ -96,29 +96,8 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	wg.Wait()
 
 	ac.backend.SetDirectory(newest)
-	v.Directory = ac.withUnfinishedRestore(ctx, newest)
+	v.Directory = newest
 	return v
-}
-
-// withUnfinishedRestore returns d with the field Restoring set if a restore has not finished. Older data formats do not record
-// that in the directory, so it has to be looked up.
-func (ac AdminClient) withUnfinishedRestore(ctx context.Context, d *message.Directory) *message.Directory {
-	finder, ok := ac.backend.(interface {
-		UnfinishedRestore(context.Context, *message.Directory) (*message.Restore, error)
-	})
-	if !ok {
-		return d
-	}
-
-	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
-	defer cancel()
-	restoring, _ := finder.UnfinishedRestore(ctx, d) // it fails if the registers have no quorum, which the report says anyway
-	if restoring == d.Restoring {
-		return d
-	}
-	d = new(*d) // a copy, because the cached directory is shared
-	d.Restoring = restoring
-	return d
 }
 
 // probeNode fetches a node's status and estimates its clock offset. The node read its clock during the round trip, so the

@@ -12,6 +12,6 @@
 //		if err := client.ErrorAt(err, i); err != nil { ... }
 //	}
 //
-// In a transaction, in a snapshot and with receipts, the elements are performed one after another as single operations. Otherwise,
-// batches need data format 6. Package tables has the batches of puts and gets.
+// In a transaction, in a snapshot and with receipts, the elements are performed one after another as single operations.
+// Package tables has the batches of puts and gets.
 package batches

@@ -135,11 +135,6 @@ func (d *CachedDocument) RecordRefusal(ctx context.Context, why paging.Refusal) 
 	if err := scope.Refuse(ctx); err != nil {
 		return why, err
 	}
-	// Older data formats cannot pin. ConfirmCanPin reads the current directory if the cached one has such a format, so that Pin
-	// knows of a recent upgrade. If the format really is too old, Pin stores nothing, and returns this reason.
-	if _, err := idempotency.ConfirmCanPin(ctx, d.store); err != nil {
-		return why, err
-	}
 	return idempotency.Pin(ctx, d.store, refusalLabel, func() (paging.Refusal, error) { return why, nil })
 }
 
@@ -148,8 +143,8 @@ func (d *CachedDocument) RecordedRefusal(ctx context.Context) (why paging.Refusa
 	if err := scope.Refuse(ctx); err != nil {
 		return why, false, err
 	}
-	if can, err := idempotency.ConfirmCanPin(ctx, d.store); !can {
-		return why, false, err
+	if d.store.Key() == nil {
+		return why, false, nil
 	}
 	return idempotency.Recall[paging.Refusal](ctx, d.store, refusalLabel)
 }

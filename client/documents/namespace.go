@@ -8,9 +8,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
 	"dmalloc/internal/command/multistep"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
@@ -119,8 +117,6 @@ func preparePager(ctx context.Context, st *kv.Store, name string, p *message.Pag
 	case pagerRemote:
 		_, _, err := ParseRemote(p.Options)
 		return err
-	case message.PagerCustom:
-		return rpc.Supports(scope.Without(ctx), st, directory.CanUseCustomPagers)
 	case pagerSim:
 		return ensureSimPeer(ctx, st, name, p)
 	}

@@ -51,9 +51,6 @@ func (lc LockClient) AcquireLock(ctx context.Context, name string, o Options) (I
 	if err := cmp.Or(scope.Refuse(ctx), o.Check(name)); err != nil {
 		return Info{}, err
 	}
-	if err := lc.supported(ctx); err != nil {
-		return Info{}, err
-	}
 
 	ctx, leave, err := lc.shared.enter(ctx) // lets Close interrupt this call, and wait for it
 	if err != nil {
@@ -250,7 +247,7 @@ func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 func (a *acquisition) handleFailure(ctx context.Context, reply *message.Message, err error, delay time.Duration) (Info, error) {
 	switch message.CodeOf(err) {
 	case message.OutOfMemory:
-		return Info{}, a.noSpace(ctx, err)
+		return Info{}, a.noSpace(err)
 	case message.TooOld: // the company no longer has its reply to this request, but the lock shows whether the request holds it
 		r, readErr := read(ctx, a.store, a.name)
 		if readErr == nil && a.holds(r) {
@@ -305,12 +302,8 @@ func (a *acquisition) expired(ctx context.Context) error {
 }
 
 // noSpace explains why the company has refused a lock for lack of space.
-func (a *acquisition) noSpace(ctx context.Context, refusal error) error {
+func (a *acquisition) noSpace(refusal error) error {
 	reserve := fmt.Sprintf("the reserve of %d locks is exhausted until some are released", message.ReservedLocks)
-	rpc.LearnNewestDirectory(ctx, a.store)
-	if a.store.Directory().Format() < message.LockReserveFormat {
-		reserve = "locks have no reserve until you run `upgrade`"
-	}
 	if !message.IsDiskFull(refusal) {
 		refusal = fmt.Errorf("company %s, which stores the locks, is full; nothing was changed; "+
 			"free some space in that company (`companies` shows its usage)", message.LockCompany)

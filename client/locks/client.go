@@ -12,7 +12,6 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -142,11 +141,6 @@ func Close(lc LockClient) {
 	s.workers.Wait()
 }
 
-// supported refuses a cluster whose format has no locks.
-func (lc LockClient) supported(ctx context.Context) error {
-	return rpc.Supports(scope.Without(ctx), lc.store, directory.CanLock) // RequireLock calls this inside a transaction
-}
-
 // change sends a CHANGE that applies the items in do if the lock's key has the expected version. kv.NoVersion expects a free lock.
 // The results are:
 //
@@ -216,7 +210,7 @@ func (lc LockClient) ReleaseLock(ctx context.Context, name string, token uint64)
 
 // changeHeld applies x to a lock if the token holds it.
 func (lc LockClient) changeHeld(ctx context.Context, name string, token uint64, x message.Item) error {
-	if err := lc.checkToken(ctx, name, token); err != nil {
+	if err := checkToken(name, token); err != nil {
 		return err
 	}
 	x.Key = keyOf(name)
@@ -230,9 +224,6 @@ func (lc LockClient) changeHeld(ctx context.Context, name string, token uint64, 
 // GetLock returns who holds a lock. It fails with Missing if the lock is free.
 func (lc LockClient) GetLock(ctx context.Context, name string) (Info, error) {
 	if err := checkName(name); err != nil {
-		return Info{}, err
-	}
-	if err := lc.supported(ctx); err != nil {
 		return Info{}, err
 	}
 	r, err := read(ctx, lc.store, name)
@@ -251,9 +242,6 @@ func (lc LockClient) Locks(ctx context.Context, from string, limit int) (all []I
 	if limit < 0 || limit > MaxList || len(from) > MaxName {
 		return nil, "", message.Errorf(message.InvalidArgument,
 			"cannot list locks: a page has at most %d of them, and starts at a name of at most %d bytes", MaxList, MaxName)
-	}
-	if err := lc.supported(ctx); err != nil {
-		return nil, "", err
 	}
 
 	r := schema.SpaceRange(kv.SpaceKeys) // all keys of the lock table

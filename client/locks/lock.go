@@ -2,7 +2,6 @@ package locks
 
 import (
 	"cmp"
-	"context"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -114,8 +113,8 @@ func checkTTL(ttl time.Duration) (time.Duration, error) {
 	return ttl, nil
 }
 
-// checkToken validates a lock's name and token, and checks that the cluster supports locks.
-func (lc LockClient) checkToken(ctx context.Context, name string, token uint64) error {
+// checkToken validates a lock's name and token.
+func checkToken(name string, token uint64) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
@@ -123,7 +122,7 @@ func (lc LockClient) checkToken(ctx context.Context, name string, token uint64) 
 		return message.Errorf(message.InvalidArgument,
 			"invalid lock token %d: use the token that you received when you acquired the lock", token)
 	}
-	return lc.supported(ctx)
+	return nil
 }
 
 // millis rounds up, so that a lock never lasts less than its holder believes.

@@ -23,7 +23,7 @@ func (lc LockClient) RequireLock(ctx context.Context, name string, token uint64)
 	if err := lc.store.JoinTx(ctx); err != nil { // the transaction has ended, or belongs to another client
 		return err
 	}
-	if err := lc.checkToken(ctx, name, token); err != nil {
+	if err := checkToken(name, token); err != nil {
 		return err
 	}
 	if !plantedUnchecked { // an injected bug for tests: see plant.go

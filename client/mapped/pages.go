@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/command/listing"
 	"dmalloc/message"
@@ -82,7 +81,6 @@ func (mc MapClient) describePages(ctx context.Context, uses map[pageID][]message
 	all := []SharedPage{}
 	mappings := map[message.CompanyID][]*message.Mapping{}
 	names := map[message.CompanyID]map[message.Addr]string{}
-	rpc.CurrentDirectory(ctx, mc.b) // in format 5, names come from the cached directory
 
 	// Find the mapping of each page. Each company's mappings are listed only once.
 	for page, u := range uses {

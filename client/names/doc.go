@@ -7,8 +7,7 @@
 // remembers recent entries as hints, so a repeated lookup needs only the check. Section 23 of package message and
 // docs/design/names.md have the protocol.
 //
-// A named MALLOC creates the allocation and its name atomically. Clusters of format 5 have no tags, so there [Finish] adds
-// the name in a second step, and frees the allocation if that fails.
+// A named MALLOC creates the allocation and its name atomically.
 //
 // # Terms
 //
@@ -16,7 +15,8 @@
 //   - A tag is a number that identifies one use of a name. The allocation's company issues it, and never reuses it. A tag is live
 //     while the allocation has the name, and has ended once the allocation is freed or the name is removed. It is undecided while
 //     the name is being created, or while a prepared transaction may free the allocation.
-//   - An entry is untagged (its Tag is 0) if it was created in data format 5. It is valid without a check.
+//   - An entry is untagged (its Tag is 0) if it was created in data format 5, and has not been adopted yet. It is valid
+//     without a check.
 //   - A reference (message.Reference) is the result of a lookup: the address, and what a later request needs to have the company
 //     check that the allocation still has the name.
 //   - The home of an entry is the company that contains its address.

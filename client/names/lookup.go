@@ -15,7 +15,6 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/command/multistep"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -146,20 +145,7 @@ type indexPage struct {
 
 // readIndex reads at most limit entries, starting at the name from, linearizably. Stale means that it must be called again.
 func (nc NameClient) readIndex(ctx context.Context, from string, limit int) (page indexPage, err error) {
-	// Compatibility with format 5, which has no index: the directory itself lists all names. The cached copy is not enough, both
-	// because it may lack names and because the cluster may have been upgraded since.
 	page.dir = nc.b.Directory()
-	if !directory.HasTags(page.dir) {
-		page.dir, err = nc.b.Decided(ctx)
-		if err != nil {
-			return page, err
-		}
-	}
-	if !directory.HasTags(page.dir) {
-		page.entries = pageOf(page.dir.Names, from, limit)
-		return page, nil
-	}
-
 	m := message.New(message.NAMES)
 	m.Data = []byte(from[:min(len(from), message.MaxNameLen+1)]) // no name is longer, so the rest cannot affect the order
 	m.Value = uint64(limit)
@@ -300,9 +286,6 @@ func (nc NameClient) NamesOf(ctx context.Context, addresses []message.Addr) (map
 		if name := untagged[a]; name != "" {
 			found[a] = name
 		}
-	}
-	if !directory.HasTags(d) {
-		return found, nil
 	}
 
 	// The tagged names are stored with their allocations, so ask the company of each address.

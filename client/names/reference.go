@@ -27,8 +27,7 @@ func (nc NameClient) askTag(
 	}
 
 	r := uncheckable(n)
-	// From message.AccessByNameFormat on, the company reports the allocation's size, and can check the name in later requests.
-	if reply.Size != 0 {
+	if reply.Size != 0 { // the company reports the size of a live allocation, and can check its name in later requests
 		r.Tag = n.Tag
 		r.Seen = reply.Index // the log index at which the company has answered
 		r.Size = reply.Size
@@ -62,8 +61,8 @@ func (nc NameClient) confirm(ctx context.Context, d *message.Directory, n messag
 	}
 }
 
-// pinned is a reference as the directory stores it for the retries of a keyed request. Before AccessByNameFormat, that is only the
-// address, because a node of an older release may get the retry.
+// pinned is a reference as the directory stores it for the retries of a keyed request. A reference without a tag is stored as
+// only its address.
 type pinned message.Reference
 
 func (p pinned) MarshalJSON() ([]byte, error) {

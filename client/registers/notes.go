@@ -6,9 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// A note is a small value that the cluster keeps for itself, when the directory's data format is too old to record it. It is
-// written once and erased once. Notes are stored in the lowest addresses of message.JobSpace, which users cannot see and
-// snapshots omit.
+// A note is a small value that a cluster of data format 6 or 7 kept for itself, because its directory could not record it. Stored
+// notes are still read and erased. They have the lowest addresses of message.JobSpace, which users cannot see and snapshots omit.
 
 // firstAfterNotes is the lowest address of message.JobSpace that is not a note.
 const firstAfterNotes = 1 << 32
@@ -26,12 +25,8 @@ func ReadNote(ctx context.Context, rc RegisterClient, number uint32) ([]byte, er
 	return r.Value, err
 }
 
-// WriteNote stores a note on a quorum. An empty value erases it.
-func WriteNote(ctx context.Context, rc RegisterClient, number uint32, value []byte) error {
-	// The tags are fixed, and that of the erasure is greater, so a delayed write can never undo the erasure.
-	tag := message.Tag{TS: 1, Writer: message.ClientID{1}, Op: 1}
-	if len(value) == 0 {
-		tag.TS++
-	}
-	return rc.overwrite(ctx, noteRegister(number), tag, value)
+// EraseNote erases a note on a quorum.
+func EraseNote(ctx context.Context, rc RegisterClient, number uint32) error {
+	tag := message.Tag{TS: 2, Writer: message.ClientID{1}, Op: 1} // every note was written with the timestamp 1
+	return rc.overwrite(ctx, noteRegister(number), tag, nil)
 }

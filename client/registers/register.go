@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
 	"dmalloc/message"
@@ -142,7 +140,7 @@ func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, valu
 	// Two cases go to Write despite a key. A value that is too long gets its error there. And a signed tag is certified for one
 	// writer, so a retry by another process could not reuse it.
 	idempotent := rc.backend.Key() != nil && len(value) <= message.MaxData && !rc.backend.Directory().Settings.Signed
-	if idempotent && rpc.Supports(ctx, rc.backend, directory.CanDeduplicate) == nil { // older data formats cannot pin the tag
+	if idempotent {
 		return rc.writeIdempotent(ctx, id, value)
 	}
 	return Write(ctx, rc, id, value)

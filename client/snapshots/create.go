@@ -16,7 +16,6 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/sys/wait"
@@ -58,7 +57,7 @@ const (
 // is on the disks of a majority of each company's owners. Writers are blocked for a few milliseconds; readers are not
 // affected.
 //
-// From data format 6 on, the snapshot also contains the registers. They are read linearizably, one by one, before that
+// The snapshot also contains the registers. They are read linearizably, one by one, before that
 // instant, so their values do not belong to one instant. If they are unused, they need no quorum: see [UnusedRegisters].
 //
 // Unavailable names a company that has no majority, and OutOfMemory says which disks are full.
@@ -510,20 +509,17 @@ func (sc SnapshotClient) persist(
 	row.TakenMS = s.at.UnixMilli()
 	row.Companies = len(s.companies)
 	record := message.SnapshotRecord{
-		Version: message.SnapshotVersion,
-		Cluster: s.dir.Settings.Cluster,
-		TakenMS: row.TakenMS,
-		Note:    row.Note,
-		Names:   s.names,
+		Version:    message.SnapshotVersion,
+		Cluster:    s.dir.Settings.Cluster,
+		TakenMS:    row.TakenMS,
+		Note:       row.Note,
+		Names:      s.names,
+		Format:     s.dir.Format(),
+		Incomplete: row.Incomplete,
+		Registers:  s.registers.set,
+		// The companies may store names that Names lacks. A restore must then rebuild the directory's index.
+		MoreNames: s.dir.MoreNames || s.dir.Reindexing(),
 	}
-	if directory.HasTags(s.dir) { // from data format 6 on
-		record.Format = s.dir.Format()
-		record.Incomplete = row.Incomplete
-		// MoreNames says that the companies store names which record.Names lacks, so a restore must rebuild the directory's
-		// index.
-		record.MoreNames = s.dir.MoreNames || s.dir.Reindexing()
-	}
-	record.Registers = s.registers.set
 	if record.Registers != nil {
 		row.Registers = record.Registers.Count
 		row.Added = s.registers.upload.added // Added counts the bytes that no earlier snapshot had stored

@@ -14,7 +14,6 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/snapshots/image"
@@ -181,9 +180,6 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	if err != nil {
 		return f, err
 	}
-	if err := directory.CanSnap(d); err != nil {
-		return f, err
-	}
 	// Refuse a full list before the upload. A request with an idempotency key goes on, because it may be a retry whose own
 	// snapshot has filled the list.
 	if len(d.Snapshots) >= message.MaxSnapshots && sc.backend.Key() == nil {
@@ -212,9 +208,6 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	file, err := past.ReadFile(&progressCounter{Reader: r, report: progress}, checkBase, u.put)
 	if err == nil {
 		err = u.flush()
-	}
-	if err == nil && file.Record.Registers != nil { // only the manifest, at the end of the file, tells whether it has registers
-		err = directory.CanSnapRegisters(d)
 	}
 	if err != nil {
 		return f, err
@@ -267,10 +260,6 @@ func (sc SnapshotClient) commitImport(
 	}
 	// Note whether the snapshot is listed already (findErr is nil). If so, the result describes that entry.
 	listed, findErr := message.FindSnapshot(d.Snapshots, f.ID)
-	if d.Format() < message.RelistFormat { // older formats cannot move a listed snapshot to the end
-		file = copyForEnd(d.Snapshots, file)
-		f.ID = file.ID.String()
-	}
 
 	if err := u.storeManifest(past.Piece(file.Record, file.Images)); err != nil {
 		return f, err
@@ -307,19 +296,6 @@ func (sc SnapshotClient) commitImport(
 		f.Known = true
 	}
 	return f, sc.awaitReplication(ctx, file, progress)
-}
-
-// copyForEnd returns a snapshot that can be appended to the list all, for a directory that cannot reorder its list. If the
-// snapshot is already listed before the end, the result is a copy with another note, and so with another ID, which shares all
-// data. Removing the snapshot and adding it again instead could lose it.
-func copyForEnd(all []message.Snapshot, file past.File) past.File {
-	original := file.ID
-	earlier := all[:max(len(all)-1, 0)]
-	for n := 1; isListed(earlier, file.ID.String()); n++ {
-		file.Record.Note = fmt.Sprintf("copy %d of %.8s", n, original)
-		file.ID = past.Piece(file.Record, file.Images).Name()
-	}
-	return file
 }
 
 // uploader sends chunks to one node, with one message in flight. The next batch is read while the node writes the previous

@@ -15,8 +15,6 @@ const (
 	// stallTimeout is how long a node may go without progress, for example in one sync on a busy disk.
 	stallTimeout = 30 * time.Second
 	monitorPoll  = time.Second
-	// olderNodeTimeout is how long a node of an older release, which does not report its progress, is assumed to make some.
-	olderNodeTimeout = 30 * time.Minute
 
 	// noSnapshot is the ID in polls about a snapshot that has none yet. An empty ID would list all snapshots.
 	noSnapshot = "-"
@@ -75,22 +73,17 @@ func (m *monitor) stop() {
 // poll asks one node for its work counter until ctx ends, and calls advance whenever that has grown.
 func (m *monitor) poll(ctx context.Context, node message.NodeID, t task) {
 	var first, last *uint64 // the counter in the first and in the latest reply
-	begin := time.Now()
 	for wait.Sleep(ctx, monitorPoll) {
 		a, err := m.backend.Call(ctx, node, t.request(), stallTimeout/4)
 		if err != nil || a.Status != message.Done {
 			continue
 		}
 		var c message.Copy
-		if err := json.Unmarshal(a.Data, &c); err != nil {
+		if err := json.Unmarshal(a.Data, &c); err != nil || c.Work == nil {
 			continue
 		}
 
 		switch {
-		case c.Work == nil: // a node of an older release
-			if time.Since(begin) < olderNodeTimeout {
-				m.advance(ctx, node, t, 0)
-			}
 		case last == nil || *c.Work < *last: // the first reply, or the node has restarted
 			first = c.Work
 		case *c.Work > *last:

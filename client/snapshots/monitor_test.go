@@ -19,17 +19,13 @@ type writingNode struct {
 	Backend
 	begin   time.Time
 	working time.Duration
-	older   bool // it does not report its progress
 }
 
 func (w writingNode) Call(ctx context.Context, _ message.NodeID, m *message.Message, _ time.Duration) (*message.Message, error) {
 	a := m.Answer(message.Done, "")
 	if m.Token == 0 {
-		var c message.Copy
-		if !w.older {
-			c.Work = new(uint64(min(time.Since(w.begin), w.working)/time.Second) << 20)
-		}
-		a.Data = message.JSON(c)
+		work := uint64(min(time.Since(w.begin), w.working)/time.Second) << 20
+		a.Data = message.JSON(message.Copy{Work: &work})
 		return a, nil
 	}
 	if !wait.Sleep(ctx, time.Hour) {
@@ -48,7 +44,6 @@ func TestSnapshotWaitsWhileNodesMakeProgress(t *testing.T) {
 	}{
 		{writingNode{working: time.Hour}, time.Hour, message.Done, "writing, 3599 MiB so far"},
 		{writingNode{working: 11 * time.Second}, 11*time.Second + stallTimeout, message.Unavailable, "writing, 10 MiB so far"},
-		{writingNode{older: true}, olderNodeTimeout - monitorPoll + stallTimeout, message.Unavailable, "writing"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var report atomic.Value

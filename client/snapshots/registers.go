@@ -59,12 +59,12 @@ func (c capturedRegisters) close() {
 }
 
 // captureRegisters reads every register and uploads the values to one node, from which the other owners of the directory
-// fetch them. The caller must close the result. In a format whose snapshots have no registers, it reads nothing.
+// fetch them. The caller must close the result.
 func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegisters, err error) {
 	deciding, cancel := sc.freezeContext(ctx) // nothing is frozen yet, but this read has the same time limit as a freeze
 	defer cancel()
 	d, err := sc.backend.Decided(deciding)
-	if err != nil || directory.CanSnapRegisters(d) != nil { // an older format is not an error: the result is empty, and err is nil
+	if err != nil {
 		return c, explainFreezeTimeout(ctx, err, sc.freezeSlack())
 	}
 

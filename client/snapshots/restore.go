@@ -115,22 +115,14 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 		if err == nil {
 			err = multistep.Interrupted(sc.finishRestore(ctx, plan), "the heap was restored, but perhaps not its registers")
 		} else if contended {
-			err = fmt.Errorf("%w; %s", err, contentionAdvice(sc.backend.Directory(), try))
+			err = fmt.Errorf("%w; gave up after %d attempts, because the directory kept changing; "+
+				"run `status` to see whether nodes are restarting or companies are moving", err, try)
 		}
 		if err != nil {
 			err = fmt.Errorf("restore snapshot %.8s: %w", id, err)
 		}
 		return r, err
 	}
-}
-
-// contentionAdvice explains why a restore has used up its attempts or its time.
-func contentionAdvice(d *message.Directory, attempts int) string {
-	advice := "run `status` to see whether nodes are restarting or companies are moving"
-	if !directory.YieldsToRestore(d, message.NAME) { // in this data format, a restore cannot pause changes of names
-		advice += ", and stop the programs that change names, or run `upgrade`"
-	}
-	return fmt.Sprintf("gave up after %d attempts, because the directory kept changing; %s", attempts, advice)
 }
 
 // pauseDirectory has the nodes delay changes to tables, names and jobs, until a restore commits or shortly after the monitor stops.
@@ -234,9 +226,6 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		s.receiptTrees[c] = d.Company(c).Tree // a company that never started still has the tree that the directory records
 	}
 	plan.Undo = &r.Undo
-	if err == nil {
-		err = sc.recordStart(ctx, d, *plan) // in older formats, notes that the registers are still to be written
-	}
 	if err != nil {
 		sc.releaseFreeze(ctx, s)
 		return r, err
@@ -473,13 +462,6 @@ func (sc SnapshotClient) planRestore(
 		MoreNames: heap.Record.MoreNames,
 		Tables:    slices.Clone(heap.Record.Tables),
 	}
-	// The cluster can move slots, but the snapshot is from a format that could not. Its tables may have clients that cannot
-	// follow a move, so mark them as an upgrade of the cluster would have.
-	if directory.CanMoveSlots(d) == nil && heap.Record.Format < message.TABLEMOVE.Spec().Format {
-		for i := range r.Tables {
-			r.Tables[i].Legacy = true
-		}
-	}
 
 	// Choose the founders repeatedly, because the choice improves as nodes fetch and verify their copies. A node is awaited
 	// while it is still doing so. In the loop, err is not nil if the latest choice has left some company without a founder. The
@@ -643,22 +625,18 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 		}
 	}
 
-	// Equal shares are too small. Newer formats can divide the memory according to the needs.
-	advice := "run `upgrade`, so that companies can get unequal shares, or give the nodes a larger --memory"
-	if d.Format() >= message.NeedsFormat {
-		for i, x := range all {
-			all[i].Need = max(1, needs[x.Company]) // even an empty company needs some capacity
-			next.Company(x.Company).Need = all[i].Need
-		}
-		ring.SetCapacities(next)
-		advice = "give the nodes --memory " + ring.EnoughMemory(next) + " or more"
+	// Equal shares are too small, so divide the memory according to the needs.
+	for i, x := range all {
+		all[i].Need = max(1, needs[x.Company]) // even an empty company needs some capacity
+		next.Company(x.Company).Need = all[i].Need
 	}
+	ring.SetCapacities(next)
 	if i := slices.IndexFunc(all, exceeds); i >= 0 {
 		x := all[i]
 		need := message.SizeText(needs[x.Company])
 		capacity := message.SizeText(next.Company(x.Company).Capacity)
-		return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; %s",
-			x.Company, need, rpc.NodeList(x.Founders), capacity, advice)
+		return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; "+
+			"give the nodes --memory %s or more", x.Company, need, rpc.NodeList(x.Founders), capacity, ring.EnoughMemory(next))
 	}
 	return nil
 }

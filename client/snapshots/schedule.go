@@ -23,9 +23,6 @@ func (sc SnapshotClient) Schedule(ctx context.Context, s message.Schedule) error
 		if err := directory.CheckBackupPath(s.To); err != nil {
 			return err
 		}
-		if err := rpc.Supports(ctx, sc.backend, directory.CanWriteBackups); err != nil {
-			return err
-		}
 	}
 	return idempotency.Once(ctx, sc.backend, message.SCHEDULE, func(b Backend) error {
 		return rpc.Change(ctx, b, message.SCHEDULE, s)
@@ -43,12 +40,8 @@ func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) e
 	if err != nil {
 		return err
 	}
-	restoring, err := UnfinishedRestore(ctx, sc, d) // a restore that has yet to write its registers, or nil
-	if err != nil {
-		return err
-	}
 	for _, id := range beyondRetention(d.Snapshots, s.Keep) {
-		if restoring != nil && restoring.Undo.Undoes == id {
+		if d.Restoring != nil && d.Restoring.Undo.Undoes == id {
 			continue // this is the snapshot that is being restored, and its registers are still needed
 		}
 		dropErr := sc.DropSnapshot(ctx, id)

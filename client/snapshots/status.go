@@ -1,7 +1,6 @@
 package snapshots
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -34,9 +33,6 @@ type Status struct {
 
 // UnknownCopies is the value of [Status.Copies] if no complete copy was found, but a node did not answer.
 const UnknownCopies = -1
-
-// tableCountFormat is a data format in which all nodes report message.TableCount.
-const tableCountFormat = 7
 
 // inventoryTimeout bounds a listing on slow links, where a call waits longer than it was asked to.
 const inventoryTimeout = 2 * time.Second
@@ -133,7 +129,7 @@ func summarize(d *message.Directory, s message.Snapshot, inventory [][]message.C
 		c := &copies[at]
 		status.Alone = max(status.Alone, c.Alone)
 		measuring = measuring || c.AloneUnknown
-		status.TableCount = cmp.Or(status.TableCount, c.TableCount) // older nodes do not report it
+		status.TableCount = c.TableCount
 		maps.Copy(valueSizes, c.ValueSizes)
 		for _, part := range c.Companies {
 			copiesOfPart[part]++
@@ -145,7 +141,7 @@ func summarize(d *message.Directory, s message.Snapshot, inventory [][]message.C
 	}
 
 	// The total size is known if every part has been measured, or if the snapshot has nothing but allocations.
-	tablesCounted := len(copiesOfPart) > 0 && d.Format() >= tableCountFormat // so a TableCount of zero means "no tables"
+	tablesCounted := len(copiesOfPart) > 0 // so a TableCount of zero means "no tables"
 	onlyAllocations := tablesCounted && status.TableCount == message.TableCount{} && s.Registers == 0
 	if len(valueSizes) >= parts || onlyAllocations {
 		status.TotalSize = new(s.Size)

@@ -264,7 +264,7 @@ func putChunked(
 		if chunkErr != nil {
 			// Normally, fail at once. But under an idempotency key, a final refusal must be recorded, unless an earlier attempt
 			// has recorded another outcome. Both need the value's hash, so the loop then reads the rest of the stream.
-			willRecord := idempotency.CanPin(st) && idempotency.IsFinal(chunkErr)
+			willRecord := st.Key() != nil && idempotency.IsFinal(chunkErr)
 			if !willRecord {
 				return row, chunkErr
 			}
@@ -281,9 +281,9 @@ func putChunked(
 	}
 	row = TableRow{Key: sum.String(), Type: kind, Size: m.size}
 
-	// Return the outcome that an earlier attempt has recorded, if there is one. CanPin is false without an idempotency key.
+	// Return the outcome that an earlier attempt has recorded, if there is one.
 	keyed := idempotency.Subkey(st, row.Key)
-	if idempotency.CanPin(keyed) {
+	if keyed.Key() != nil {
 		var found bool
 		row.Version, found, err = idempotency.Recall[uint64](ctx, keyed, idempotency.ResultLabel)
 		if found || err != nil {

@@ -249,7 +249,7 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 			return version, err
 		case st.InTx(ctx): // the key exists, and the commit checks that it still does
 			return version, nil
-		case version == 0 && !idempotency.CanPin(st): // the conflict has not shown an existing value, and nothing can be recorded
+		case version == 0 && st.Key() == nil: // the conflict has not shown an existing value, and nothing can be recorded
 			return 0, err
 		}
 

@@ -12,7 +12,7 @@ import (
 //
 // It first completes any move in progress, skips the slots that the company already has, and returns when all have arrived.
 // After an error it is safe to call again, and the nodes finish a move that was interrupted. It fails with OutOfMemory if the
-// company is full. It needs the admin role, and a cluster whose data format is version 6 or later.
+// company is full. It needs the admin role.
 func (tc *TableClient) MoveSlots(ctx context.Context, name string, slots []int, to message.CompanyID) error {
 	return kv.MoveSlots(ctx, tc.store, name, slots, to)
 }

@@ -7,9 +7,7 @@ import (
 	"fmt"
 
 	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/command/multistep"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -31,14 +29,6 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, selectKeys 
 
 	ctx = multistep.Begin(ctx)
 	st := tc.store
-	// MayRepeat is true in every attempt under an idempotency key, including the first, except in a transaction. kv.RemoveRange then
-	// stores its result in the directory, so that a retry does not remove newer keys. The cluster's format must allow that.
-	if st.MayRepeat(ctx) {
-		if err := rpc.Supports(ctx, st, directory.CanDeduplicate); err != nil {
-			return 0, err
-		}
-	}
-
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
 		r, err := selectKeys(s)
 		err = cmp.Or(s.RefuseNamespace(), err) // a namespace is refused even if the selection is invalid too

@@ -17,7 +17,7 @@ import (
 
 const (
 	// bulkItems is the number of keys in one log entry. Other writers of the company wait while it is applied. Each key
-	// may need a check too, which doubles the items, and a cluster whose data format is older than 8 accepts only 4096.
+	// may need a check too, which doubles the items.
 	bulkItems = 2000
 	// bulkBytes limits the size of one batch, unless it is a single key. bulkMemory limits the total size of the batches that are
 	// being filled, of which there is one for each company.
@@ -227,7 +227,7 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []messa
 	case code == message.OutOfMemory && a != nil && a.Final == message.NoNode:
 		// The company is full. Otherwise a.Final would name a node whose disk is full, which err already explains.
 		return message.Errorf(message.OutOfMemory,
-			"company %s is full; free some space (`companies` shows the usage), or %s", a.Company, w.st.GrowthAdvice())
+			"company %s is full; free some space (`companies` shows the usage), or add nodes", a.Company)
 	}
 	return err
 }

@@ -14,9 +14,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/command/multistep"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/tables/tablefile"
@@ -129,7 +127,7 @@ func (tc TransferClient) ImportTable(
 		return Imported{}, err
 	}
 
-	if idempotency.CanPin(tc.store) { // the import has an idempotency key, and the directory can store its result
+	if tc.store.Key() != nil {
 		return im.runIdempotent(r)
 	}
 	if err := im.findTable(); err != nil { // fail before a long upload
@@ -457,15 +455,10 @@ func (im *importer) findDuplicates(file *tablefile.File, key tables.Key) error {
 	return message.Errorf(message.InvalidArgument, "%s; %s", problem, advice)
 }
 
-// prepare makes sure that the cluster can take the rows, and creates the table.
+// prepare creates the table, or makes room for the rows in an existing one.
 func (im *importer) prepare() error {
 	ctx, cancel := im.step()
 	defer cancel()
-	if im.deadlines {
-		if err := rpc.Supports(ctx, im.store, directory.CanExpire); err != nil {
-			return err
-		}
-	}
 
 	// A packed table starts in only the companies that are already in use. If the rows are too large for one company, spread an
 	// existing table over all companies first, and do not pack a new one.

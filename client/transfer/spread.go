@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/balance"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -11,7 +10,7 @@ import (
 // outgrows reports whether the rows are too large for a packed table, which is one that is stored in a single company.
 func (im *importer) outgrows() bool {
 	d := im.store.Directory()
-	return directory.CanPack(d) && balance.Outgrows(im.stored, d.Company(1).Capacity)
+	return d.Settings.Packed && balance.Outgrows(im.stored, d.Company(1).Capacity)
 }
 
 // spread divides an existing table that is in one company among all, so that the rows do not have to move later. It only saves
@@ -19,8 +18,7 @@ func (im *importer) outgrows() bool {
 func (im *importer) spread() {
 	shares := im.schema.Placement().Companies            // one for each company that has slots of the table
 	companies := len(im.store.Directory().Companies) - 1 // company 0 holds the directory, and no keys
-	// Do not move slots while some node serves a client that is too old to follow a move.
-	if len(shares) > 1 || companies == 1 || im.store.ServesOldClient(im.ctx) {
+	if len(shares) > 1 || companies == 1 {
 		return
 	}
 

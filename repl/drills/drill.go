@@ -351,7 +351,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	snapshots, err := describeCluster(s, c, &q.cfg)
+	err = describeCluster(s, c, &q.cfg)
 	if err == nil {
 		err = canDrill(s, c, q.cfg)
 	}
@@ -362,7 +362,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	c.Progress.Set("seed %d", q.cfg.Seed)
 	announce(c.Ctx, s, fmt.Sprintf("drill: started with seed %d", q.cfg.Seed))
 
-	cluster := drillCluster(s, c, snapshots)
+	cluster := drillCluster(s, c)
 	if q.cfg.Liars > 0 { // replicas of signed registers may lie, so the drill needs the evidence against them
 		cluster.Evidence = heap(s)
 	}
@@ -383,27 +383,23 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return drillResult(&q, res, s.Console.Width())
 }
 
-// drillCluster returns the operations through which a drill uses the shell's cluster. snapshots is nil if the cluster's data format
-// has none.
-func drillCluster(s *repl.Shell, c *repl.Call, snapshots drill.SnapshotStore) drill.Cluster {
-	cluster := drill.Cluster{
+// drillCluster returns the operations through which a drill uses the shell's cluster.
+func drillCluster(s *repl.Shell, c *repl.Call) drill.Cluster {
+	start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
+		return startProbe(ctx, s, n, a)
+	}
+	return drill.Cluster{
 		Faults:    drillFaults{s, c},
 		View:      s.Heap,
 		Dial:      drill.Dial(s.Options.Dialer),
-		Snapshots: snapshots,
+		Snapshots: drill.SnapshotStoreOf(heap(s)),
+		Programs:  &drill.Programs{Start: start, Unmap: heap(s).Unmap, Locks: heap(s)},
 		Verify:    func(ctx context.Context) error { return awaitEqualReplicas(ctx, s) },
 		Losses:    func(ctx context.Context, n message.NodeID) (drill.LossReport, error) { return lossReport(ctx, s, n) },
 		HTTP:      s.Options.Drill.HTTP,
 		Command:   s.Options.Drill.Command,
 		Announce:  func(line string) { announce(c.Ctx, s, "drill: "+line) },
 	}
-	if snapshots != nil { // the data format that added snapshots also added shared memory
-		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
-			return startProbe(ctx, s, n, a)
-		}
-		cluster.Programs = &drill.Programs{Start: start, Unmap: heap(s).Unmap, Locks: heap(s)}
-	}
-	return cluster
 }
 
 // canDrill checks, before any load is generated, that a cluster without a launcher will accept the drill's faults. A cluster
@@ -452,13 +448,13 @@ func announce(ctx context.Context, s *repl.Shell, text string) {
 	}
 }
 
-// describeCluster fills cfg with the cluster's properties. It returns the snapshot service if the format supports snapshots.
-func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots drill.SnapshotStore, err error) {
+// describeCluster fills cfg with the cluster's properties.
+func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) error {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	d, err := s.Heap.Directory(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	for _, n := range d.Present() { // the nodes that have not been removed
@@ -483,10 +479,7 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots 
 	for _, f := range active {
 		cfg.Active = append(cfg.Active, f.Fault)
 	}
-	if d.Format() >= message.SnapshotsFormat {
-		snapshots = drill.SnapshotStoreOf(heap(s))
-	}
-	return snapshots, nil
+	return nil
 }
 
 // drillFaults injects the faults of a script by running the shell's own commands.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -125,7 +124,7 @@ func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Ans
 		return nil, err
 	}
 	unfit := func(op Op) bool { return !op.fits(d) }
-	if directory.CanBatch(d) != nil || slices.ContainsFunc(ops, unfit) { // a cluster with an old data format has no batches
+	if slices.ContainsFunc(ops, unfit) {
 		return nil, nil
 	}
 

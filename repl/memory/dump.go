@@ -209,9 +209,6 @@ func eachDumped(s *repl.Shell, c *repl.Call, do func(dumped) error) error {
 				}
 			}
 			batchErr = h.ReadBatch(c.Ctx, reads)
-			if message.CodeOf(batchErr) == message.Unsupported { // the cluster has an older data format
-				reads = nil
-			}
 		}
 	}
 

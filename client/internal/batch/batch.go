@@ -13,7 +13,6 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/command/multistep"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -66,11 +65,6 @@ func Begin[C idempotency.Caller](ctx context.Context, c C, n int) (C, error) {
 		return c, nil
 	case c.Key() != nil && n > MaxKeyed:
 		return c, message.Errorf(message.InvalidArgument, "the batch has %d elements, but the limit with an idempotency key is %d; nothing was changed; split it, and use a new key for each part", n, MaxKeyed)
-	case !oneByOne(ctx):
-		// Check before Subkey, which copies the directory that this may refresh.
-		if err := rpc.Supports(ctx, c, directory.CanBatch); err != nil {
-			return c, err
-		}
 	}
 	return idempotency.Subkey(c, "batch"), nil // under a key, the batch gets its own client ID; otherwise this is c
 }

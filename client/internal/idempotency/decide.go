@@ -65,11 +65,7 @@ func Decide[C Caller, T any](
 	run func(C) (T, error),
 	resume func(C, []byte) (T, error),
 ) (v T, err error) {
-	keyed, err := ConfirmCanPin(ctx, c)
-	if err != nil {
-		return v, err
-	}
-	if !keyed {
+	if c.Key() == nil {
 		return run(Unkeyed(c)) // this also clears the commit point of any enclosing change
 	}
 

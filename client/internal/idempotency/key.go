@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -36,8 +34,7 @@ type Key struct {
 	ID     message.ClientID
 	Tables sync.Map // pinned table definitions by name, each a *message.Directory with at most that table
 
-	stage     atomic.Uint64 // number of Subkey calls so far; stepID hashes it, so each change under one key pins its own lookups
-	confirmed atomic.Bool   // ConfirmCanPin has read the directory
+	stage atomic.Uint64 // number of Subkey calls so far; stepID hashes it, so each change under one key pins its own lookups
 }
 
 // stepID derives the client ID for one step of the request.
@@ -86,23 +83,6 @@ func Branch[C Caller](c C, label string, numbers ...int) C {
 		branch.Key().Tables.Store(name, pinned)
 	}
 	return branch
-}
-
-// CanPin reports whether the request has a key, and the cluster's format lets the directory store its lookups.
-func CanPin(c Caller) bool {
-	return c.Key() != nil && directory.CanDeduplicate(c.Directory()) == nil
-}
-
-// ConfirmCanPin is like CanPin, but for a change that relies on the answer. If the cached directory has an older format, it
-// reads the current one, because the cluster may have been upgraded. It does so at most once for each request.
-func ConfirmCanPin(ctx context.Context, c Caller) (bool, error) {
-	if c.Key() == nil || CanPin(c) || c.Key().confirmed.Load() {
-		return CanPin(c), nil
-	}
-
-	_, err := c.Decided(scope.Without(ctx)) // reads and caches the current directory, outside any transaction or snapshot
-	c.Key().confirmed.Store(err == nil)
-	return CanPin(c), err
 }
 
 // IsFinal reports whether err is nil or a final refusal. After other errors the same request may still succeed.

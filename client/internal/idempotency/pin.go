@@ -74,7 +74,7 @@ func decodePinned[T any](a *message.Message) (v T, err error) {
 // f must not change anything; see PinResult.
 func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)) (T, error) {
 	v, err := f()
-	if !CanPin(c) || !IsFinal(err) { // a temporary error must not become the outcome of all attempts
+	if c.Key() == nil || !IsFinal(err) { // a temporary error must not become the outcome of all attempts
 		return v, err
 	}
 
@@ -107,7 +107,7 @@ func PinResult[T any](ctx context.Context, c Caller, change func() (T, error)) (
 // It returns nil for a lookup in a snapshot, which cannot change.
 func PinLookup[T any](ctx context.Context, c Caller, label string, f func() (T, *message.Company, error)) (T, error) {
 	v, company, err := f()
-	if err != nil || company == nil || !CanPin(c) { // there is no company to watch, so Pin is enough
+	if err != nil || company == nil || c.Key() == nil { // there is no company to watch, so Pin is enough
 		return Pin(ctx, c, label, func() (T, error) { return v, err })
 	}
 

@@ -2,11 +2,9 @@ package kv
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"time"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -33,33 +31,6 @@ var (
 	ErrAbsent = message.Errorf(message.Conflict, "the key does not exist, but the request requires it to; nothing was changed")
 )
 
-// changeExisting is ChangeKey for the condition ExistingVersion: it changes a key if that exists, whatever its version.
-//
-// From format 6 on, the company checks the existence itself. One request is then enough, and concurrent writers do not conflict.
-// Older formats can only compare versions. There, changeExisting reads the key's version and makes a compare-and-swap, and
-// repeats both if another client has changed the key in between.
-func (st *Store) changeExisting(
-	ctx context.Context,
-	c message.CompanyID,
-	s *Schema,
-	change message.Item,
-) (version uint64, report []byte, err error) {
-	for {
-		k := Value{Version: ExistingVersion}
-		if st.Directory().Format() < message.ExistingVersionFormat {
-			k, err = st.ReadKey(ctx, c, change.Key)
-			if err != nil {
-				return 0, nil, err
-			}
-		}
-
-		version, report, err = st.SwapExisting(ctx, c, s, k.Version, change)
-		if !errors.Is(err, ErrConcurrentChange) {
-			return version, report, err
-		}
-	}
-}
-
 // A refused CHANGE reports the position of the check that failed, counting from 1. These are the positions in a change of one key.
 const (
 	markerCheckFailed    = 1 // the table is being dropped, or is read-only
@@ -74,7 +45,7 @@ const (
 // The error depends only on the position of the check that failed, and not on a new read. A retry under an idempotency key gets
 // the stored refusal with the same position, and therefore takes the same path as the first attempt.
 //
-// So each position must mean the same in every attempt, although the attempts may have different values of readVersion:
+// So each position must mean the same, whatever readVersion an attempt has:
 //
 //	readVersion      check 1   check 2: ErrConcurrentChange   check 3: ErrAbsent
 //	a version        marker    the key has that version       (none)
@@ -96,8 +67,7 @@ func (st *Store) SwapExisting(
 		// attempt may have succeeded, and the company then returns the stored reply.
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: ImpossibleVersion})
 	case ExistingVersion:
-		// versionCheck tests existence here, so it must come third. A first attempt under an older format may have taken the case
-		// above, and its retry this one after an upgrade.
+		// versionCheck tests existence here, so it must come third.
 		items = []message.Item{marker, marker, versionCheck}
 	}
 
@@ -123,7 +93,7 @@ func (st *Store) ChangeKey(
 	change message.Item,
 ) (version uint64, report []byte, err error) {
 	if ifVersion == ExistingVersion {
-		return st.changeExisting(ctx, c, s, change)
+		return st.SwapExisting(ctx, c, s, ExistingVersion, change)
 	}
 
 	// The request has up to two checks, and then the change.
@@ -184,16 +154,8 @@ func (st *Store) ExplainOutOfMemory(s *Schema, err error, a *message.Message, ke
 		return err
 	}
 	return message.Errorf(message.OutOfMemory,
-		"%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage), or %s, and keys will move to them",
-		s.DescribeKey(key), a.Company, message.SizeText(a.AllocReply().Largest), a.Company, st.GrowthAdvice())
-}
-
-// GrowthAdvice tells the user how to give existing tables more space. Before format 6, their keys do not move to new nodes.
-func (st *Store) GrowthAdvice() string {
-	if directory.CanMoveSlots(st.Directory()) != nil {
-		return "run `upgrade` and add nodes"
-	}
-	return "add nodes"
+		"%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage), or add nodes, and keys will move to them",
+		s.DescribeKey(key), a.Company, message.SizeText(a.AllocReply().Largest), a.Company)
 }
 
 // VersionConflict returns the error for a key that does not meet the condition ifVersion.

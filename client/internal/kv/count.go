@@ -30,9 +30,7 @@ func (st *Store) Count(ctx context.Context, s *Schema, r Range) (n uint64, err e
 			n, err = st.total(ctx, s, r)
 			return err
 		})
-		if message.CodeOf(err) != message.Unsupported { // Unsupported comes from a leader that predates message.ScanTotal
-			return n, err
-		}
+		return n, err
 	}
 
 	return st.countInParts(multistep.Begin(ctx), s, r) // with multistep, a restore between two parts fails the count
@@ -97,9 +95,7 @@ func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err e
 	return n, nil
 }
 
-// countInParts counts a range piece by piece. It is used in a transaction or a snapshot, and with leaders that predate
-// message.ScanTotal. With such leaders the pieces are from different instants, but every key that exists during the whole call is
-// counted exactly once.
+// countInParts counts a range piece by piece, in a transaction or a snapshot.
 func (st *Store) countInParts(ctx context.Context, s *Schema, r Range) (n uint64, err error) {
 	for r.From != nil && err == nil {
 		if st.InTx(ctx) { // only a listing knows which of the transaction's own changes add or remove a key

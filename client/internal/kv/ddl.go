@@ -13,7 +13,6 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/command/multistep"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/sys/wait"
@@ -70,13 +69,8 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 
 	req := t
 	req.Companies = 0 // the directory chooses the number
-	// A packed table starts in few companies, and grows by moving its keys to others. The nodes pause those moves while a client
-	// is connected that is too old to follow them. The table could then not grow, so do not pack it.
-	if pack && directory.CanPack(st.Directory()) && !st.ServesOldClient(ctx) {
-		req.Companies = message.PackTable
-		if st.Directory().Format() >= message.HostPackingFormat {
-			req.Companies = message.PackTableByHosts
-		}
+	if pack && st.Directory().Settings.Packed {
+		req.Companies = message.PackTableByHosts
 	}
 	if err := rpc.Change(ctx, st, message.TABLEADD, req); err != nil {
 		return t, err
@@ -97,16 +91,6 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 		return t, err
 	}
 	return s.Table, nil
-}
-
-// ServesOldClient reports whether some node has a client that could not follow a move, which pauses the automatic moves. A
-// status that cannot be parsed counts as such a client.
-func (st *Store) ServesOldClient(ctx context.Context) (old bool) {
-	rpc.Broadcast(ctx, st, message.STATUS, func(_ message.NodeID, a *message.Message) {
-		var s message.NodeStatus
-		old = old || json.Unmarshal(a.Data, &s) != nil || s.OldClient
-	})
-	return old
 }
 
 // Drop deletes the keys of a table in all companies, and then its definition. find is FindTable or FindNamespace. If Drop fails
@@ -260,9 +244,6 @@ func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) er
 		return err
 	}
 
-	if st.Directory().Generations() > generations { // before format 7, the directory does not check this
-		return message.Errorf(message.Stale, "a company was restored or recovered while %s was being dropped; try again", s.Name)
-	}
 	return rpc.Change(ctx, st, message.TABLEDROP, message.TableDrop{Table: s.Table, Generations: &generations})
 }
 
@@ -281,27 +262,7 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 
 	// The range has all key spaces of the table except the first, which holds the marker. No key space has the number MaxUint8.
 	allKeys := Range{From: append([]byte(s.Prefix), SpaceKeys), Before: append([]byte(s.Prefix), math.MaxUint8)}
-	if st.Directory().Format() >= message.DropKeysFormat {
-		return st.deleteRange(ctx, c, s, allKeys, p)
-	}
-
-	// Older formats need one item for each key. A scan fills at most half a message, so the deletion of its rows fits into one.
-	for {
-		q := scanRequest{Range: allKeys, mode: message.ScanKeys, limit: message.MaxItems, coverage: s.Coverage()}
-		rows, _, err := st.scanStored(ctx, c, q)
-		if err != nil || len(rows) == 0 {
-			return err
-		}
-
-		items := make([]message.Item, len(rows))
-		for i, r := range rows {
-			items[i] = message.Item{Kind: message.DropKey, Key: r.Key}
-		}
-		if err := st.changeWithRetry(ctx, c, items...); err != nil {
-			return err
-		}
-		wait.Report(ctx, "%d keys deleted", p.deleted.Add(uint64(len(rows))))
-	}
+	return st.deleteRange(ctx, c, s, allKeys, p)
 }
 
 // deleteRange has a company delete the keys of a dropped table by itself. Each step is one bounded log entry, so that other writers

@@ -25,8 +25,6 @@
 //   - A step of a context is one period of waiting with its own timeout (wait.Step).
 //   - To pin a value is to store it under a request's idempotency key, so that every retry uses the first attempt's value.
 //   - The fence is a number in the directory that each restore of a snapshot increases.
-//   - A format is a version of the cluster's data format. Older formats lack some operations, so several functions have a
-//     fallback.
 //   - A scope is the transaction or snapshot that a context carries (package scope).
 //
 // # Names in the code

@@ -7,9 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company/keyupdate"
 	"dmalloc/message"
 )
@@ -17,7 +14,7 @@ import (
 // This file has the changes of one table key that involve its deadline or its present value: puts with an optional TTL, renewals
 // and increments. Package tables and Heap.Transact share them.
 //
-// Each method builds an item, and checks that the table and the cluster's format support it. The Store sends the item, or buffers
+// Each method builds an item, and checks that the table supports it. The Store sends the item, or buffers
 // it in the transaction of the context. The company computes the result: see internal/core/company/keyupdate.
 
 // Key is a key of a table. In its methods, a ttl of 0 means none.
@@ -51,29 +48,17 @@ func CheckExpirable(s *Schema, ttl time.Duration) error {
 	return nil
 }
 
-// complete gives an item its TTL, and checks that the cluster can apply it.
-func (k Key) complete(ctx context.Context, x *message.Item, ttl time.Duration) (err error) {
+// setTTL gives an item its TTL, if there is one.
+func setTTL(x *message.Item, ttl time.Duration) (err error) {
 	if ttl != 0 {
 		x.TTL, err = message.TTLMillis(ttl)
-		if err != nil {
-			return err
-		}
 	}
-
-	// Supports may have to read the directory. That read is no part of a transaction or snapshot, hence scope.Without.
-	removesDeadline := x.Kind == message.ExtendKey && ttl == 0
-	switch {
-	case x.IsUpdate() || removesDeadline: // an update depends on the key's present state, as an increment does
-		return rpc.Supports(scope.Without(ctx), k.Store, directory.CanUpdateKeys)
-	case ttl != 0:
-		return rpc.Supports(scope.Without(ctx), k.Store, directory.CanExpire)
-	}
-	return nil
+	return err
 }
 
-// change completes an item, and applies it in the view of ctx.
+// change gives an item its TTL, and applies it in the view of ctx.
 func (k Key) change(ctx context.Context, x message.Item, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
-	if err := k.complete(ctx, &x, ttl); err != nil {
+	if err := setTTL(&x, ttl); err != nil {
 		return 0, err
 	}
 	return k.Store.PutItem(ctx, k.Schema, x, ifVersion)
@@ -111,7 +96,7 @@ var counterForms = map[string]message.CounterForm{
 }
 
 // increment returns the item that adds delta to the key.
-func (k Key) increment(ctx context.Context, delta int64, ttl time.Duration) (x message.Item, err error) {
+func (k Key) increment(delta int64, ttl time.Duration) (x message.Item, err error) {
 	s := k.Schema
 	newestType := s.Types[len(s.Types)-1]
 	valueType := strings.Trim(string(newestType), `"?`) // without the JSON quotes and the ? of an optional type
@@ -125,13 +110,13 @@ func (k Key) increment(ctx context.Context, delta int64, ttl time.Duration) (x m
 
 	typeNumber := uint64(len(s.Types)) // of the newest type, because they are numbered from 1
 	x = keyupdate.Increment(k.Stored, typeNumber, form, delta)
-	err = k.complete(ctx, &x, ttl)
+	err = setTTL(&x, ttl)
 	return x, err
 }
 
 // BufferIncrement adds an increment to the transaction in ctx without reading the key. The transaction must not read it afterward.
 func (k Key) BufferIncrement(ctx context.Context, delta int64, ttl time.Duration) error {
-	x, err := k.increment(ctx, delta, ttl)
+	x, err := k.increment(delta, ttl)
 	if err != nil {
 		return err
 	}
@@ -146,7 +131,7 @@ func (k Key) Increment(ctx context.Context, delta int64, ttl time.Duration) (r m
 		return r, ErrSnapshot
 	}
 
-	x, err := k.increment(ctx, delta, ttl)
+	x, err := k.increment(delta, ttl)
 	if err != nil {
 		return r, err
 	}

@@ -9,7 +9,6 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/backoff"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -22,9 +21,6 @@ import (
 // OutOfMemory means that the receiving company is full, Missing that the table is being dropped, and Stale that the directory has
 // another move by now.
 func (st *Store) MoveSlots(ctx context.Context, s *Schema, progress func(keys, bytes uint64)) error {
-	if err := rpc.Supports(ctx, st, directory.CanMoveSlots); err != nil {
-		return err
-	}
 	mv := idempotency.Unkeyed(st).mover(ctx, &s.Table)
 	mv.Progress = progress
 	return mv.Move()

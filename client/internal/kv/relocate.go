@@ -5,9 +5,7 @@ import (
 	"slices"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -28,9 +26,6 @@ import (
 // MoveSlots moves slots of a table or a namespace to a company. See tables.TableClient.MoveSlots.
 func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to message.CompanyID) error {
 	if err := scope.Refuse(ctx); err != nil {
-		return err
-	}
-	if err := rpc.Supports(ctx, st, directory.CanMoveSlots); err != nil {
 		return err
 	}
 	st = idempotency.Unkeyed(st) // the steps are idempotent, and their number varies

@@ -31,7 +31,7 @@ func (tx *Tx) RemoveRange(ctx context.Context, s *Schema, r Range, check func(me
 			keys = append(keys, row.Key)
 			c := s.CompanyOf(row.Key)
 			items[c]++
-			if err := tx.store.CheckTxSize(tx.log.Context(), c, items[c], 0); err != nil { // checks only the number of items
+			if err := tx.store.CheckTxSize(c, items[c], 0); err != nil { // checks only the number of items
 				return 0, fmt.Errorf("too many keys to remove: %w", err)
 			}
 		}

@@ -23,8 +23,7 @@ import (
 //
 // It works in parts, so the removal is not atomic, but it removes every key that existed when it began. For each part, the
 // companies return a digest of their keys and versions, and then delete the part by themselves if that digest still holds. If it
-// does not, or if the cluster's format lacks that operation, the client lists the part and sends each company its keys in
-// batches.
+// does not, the client lists the part and sends each company its keys in batches.
 //
 // Under an idempotency key the directory stores the result, and an attempt that finds one stops. Once one attempt has answered,
 // the caller may write new keys into the range, and another attempt that is still running must not remove those. Each attempt
@@ -55,10 +54,10 @@ type removal struct {
 }
 
 // RemoveRange removes the keys of a range, and returns their number. After a failure, some may have been removed. ctx must not
-// carry a transaction or a snapshot. The caller must have checked that the cluster can store the result of a keyed request.
+// carry a transaction or a snapshot.
 func RemoveRange(ctx context.Context, st *Store, s *Schema, r Range, hook RemovalHook) (uint64, error) {
 	x := &removal{st: idempotency.Unkeyed(st), schema: s, hook: hook}
-	if idempotency.CanPin(st) { // the request has an idempotency key, and the directory can store its result
+	if st.Key() != nil {
 		x.keyed = st
 	}
 	return idempotency.PinResult(ctx, st, func() (uint64, error) {
@@ -76,8 +75,7 @@ func RemoveRange(ctx context.Context, st *Store, s *Schema, r Range, hook Remova
 // run removes the range part by part.
 func (x *removal) run(ctx context.Context, r Range) error {
 	// A hook needs the keys, and a receipt proves the removal of a key only if the request names the key.
-	needsKeys := x.hook != nil || proofs.Requested(ctx)
-	if needsKeys || x.st.Directory().Format() < message.DropKeysFormat {
+	if x.hook != nil || proofs.Requested(ctx) {
 		return x.removeListed(ctx, r)
 	}
 
@@ -222,7 +220,7 @@ const keysPerRemoval = 500
 // an idempotency key, the check requires the version that was read (see the top of the file).
 func (x *removal) dropItems(rows ...message.Row) []message.Item {
 	// Without an idempotency key any version may be removed. The check of existence then only keeps the count exact.
-	anyVersion := x.keyed == nil && x.st.Directory().Format() >= message.ExistingVersionFormat
+	anyVersion := x.keyed == nil
 	items := []message.Item{{Kind: message.CheckKey, Key: x.schema.MarkerKey()}}
 	for _, r := range rows {
 		if anyVersion {

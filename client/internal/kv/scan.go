@@ -49,12 +49,7 @@ func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanReques
 	if err != nil {
 		return nil, err
 	}
-	// An older node ignores the mode, and returns only keys. That is enough for ScanKeys, which adds only the keys' deadlines,
-	// because keys do not expire on such a node.
-	if a.ScanPage().Mode != q.mode && q.mode != message.ScanKeys {
-		return nil, message.Errorf(message.Unsupported, "the leader of company %s runs an older version of dmalloc, which cannot list values or count keys; restart all nodes with this version", c)
-	}
-	return a, err
+	return a, nil
 }
 
 // scanStored returns the first rows of a range. resume is where the rest of the range begins, or nil if the rows cover all of it.

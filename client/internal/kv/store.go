@@ -140,15 +140,11 @@ func (s *Schema) describes(t *message.Table) bool {
 // WithTable calls f with the schema of a table. Where the schema comes from depends on the call:
 //
 //   - In a snapshot, it is the one that the snapshot has.
-//   - Under an idempotency key, it is the one that the first attempt saw and pinned, if the directory can store it.
+//   - Under an idempotency key, it is the one that the first attempt saw and pinned.
 //   - Otherwise it is from the cached directory. If f fails in a way that a stale schema would explain, and the current
 //     directory has another definition, WithTable calls f again.
 func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) error) error {
-	canPin, err := idempotency.ConfirmCanPin(ctx, st) // the request is keyed, and the directory can store values for it
-	if err != nil {
-		return err
-	}
-	if !canPin || SnapshotOf(ctx) != nil {
+	if st.Key() == nil || SnapshotOf(ctx) != nil {
 		return st.withSchema(ctx, name, st.findSchema, f)
 	}
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
@@ -50,16 +49,13 @@ func (st *Store) InTx(ctx context.Context) bool { return st.TxLog(ctx) != nil }
 
 // CheckTxSize refuses a transaction whose part in company c has too many items or bytes. The total is not limited, because
 // existing programs may rely on that. The error states the size that fits however the keys are placed.
-func (st *Store) CheckTxSize(ctx context.Context, c message.CompanyID, items int, size uint64) error {
+func (st *Store) CheckTxSize(c message.CompanyID, items int, size uint64) error {
 	exceeds := func(weight int) bool {
 		return items > weight*message.MaxTxItems || size > uint64(weight)*message.MaxTxBytes
 	}
-	switch {
-	case exceeds(1) && exceeds(packing.Weight(st.Directory(), c)):
+	if exceeds(1) && exceeds(packing.Weight(st.Directory(), c)) {
 		return message.Errorf(message.InvalidArgument, "the transaction is too large: the guaranteed size is %d checks and changes "+
 			"(including one for each table) and %s; nothing was changed; split it into smaller transactions", message.MaxTxItems, message.SizeText(message.MaxTxBytes))
-	case items > message.MaxItems || size > message.MaxData: // more than fits into one message, which needs a newer format
-		return rpc.Supports(ctx, st, directory.CanCommitLarge)
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func Change(ctx context.Context, c Caller, op message.Op, v any) error {
 	m := message.New(op)
 	m.Data = message.JSON(v)
 	if op == message.KEEP || op == message.RESTORE { // these record or restore a snapshot, with its table definitions
-		m.Size = message.KnowsSlots // declares that this client has preserved the tables' slot maps, which older clients drop
+		m.Size = message.KnowsSlots // the directory requires this declaration that the tables' slot maps were preserved
 	}
 	return c.Commit(ctx, m)
 }
@@ -137,16 +137,12 @@ func DecodeDirectory(data []byte) (*message.Directory, error) {
 // CurrentDirectory updates the cached directory and returns it. If the directory's company does not answer soon, it settles
 // for the newest copy on any node, because the other companies may still be serving.
 func CurrentDirectory(ctx context.Context, c Caller) *message.Directory {
-	updateDirectory(ctx, c)
-	return c.Directory()
-}
-
-// updateDirectory does the work of CurrentDirectory, and reports whether any node has answered.
-func updateDirectory(ctx context.Context, c Caller) (answered bool) {
 	soon, cancel := WithTimeout(ctx, c, StatusWait)
 	defer cancel()
-	_, err := c.Decided(soon)
-	return err == nil || LearnNewestDirectory(ctx, c)
+	if _, err := c.Decided(soon); err != nil {
+		LearnNewestDirectory(ctx, c)
+	}
+	return c.Directory()
 }
 
 // ListDirectory is [Caller.Decided] for a listing, which may be incomplete (package listing). If ctx carries one and the
@@ -160,8 +156,8 @@ func ListDirectory(ctx context.Context, c Caller) (*message.Directory, error) {
 	return d, err
 }
 
-// LearnNewestDirectory caches the newest directory that any node has, and reports whether it got one.
-func LearnNewestDirectory(ctx context.Context, c Caller) bool {
+// LearnNewestDirectory caches the newest directory that any node has.
+func LearnNewestDirectory(ctx context.Context, c Caller) {
 	var best *message.Directory
 	Broadcast(ctx, c, message.DIRECTORY, func(_ message.NodeID, a *message.Message) {
 		if len(a.Data) == 0 {
@@ -173,7 +169,6 @@ func LearnNewestDirectory(ctx context.Context, c Caller) bool {
 		}
 	})
 	c.SetDirectory(best)
-	return best != nil
 }
 
 // PublishDirectory waits until the reachable nodes know the cached directory. A node that is asked for a newer epoch than it
@@ -202,26 +197,6 @@ func Knows(ctx context.Context, c Caller, n message.NodeID, d *message.Directory
 	m.Epoch = d.Epoch
 	a, err := c.Call(ctx, n, m, StatusWait)
 	return err == nil && a.Status == message.Done && a.Epoch >= d.Epoch
-}
-
-// Supports checks that the cluster's data format has a feature; check returns an error for a directory whose format lacks it.
-// The cached directory may be from before an upgrade, so Supports refuses only after it has fetched the current one.
-func Supports(ctx context.Context, c Caller, check func(*message.Directory) error) error {
-	if check(c.Directory()) == nil {
-		return nil
-	}
-
-	answered := updateDirectory(ctx, c)
-	refusal := check(c.Directory())
-	switch {
-	case refusal == nil:
-		return nil
-	case ctx.Err() != nil:
-		return Expired(ctx, "checking the cluster's data format", "nothing was changed")
-	case !answered:
-		return message.Errorf(message.Unavailable, "cannot check the cluster's data format: no node responds; nothing was changed; run `status`")
-	}
-	return refusal
 }
 
 // CompanyIn returns the company of an address, or nil if d has none.

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
@@ -51,17 +50,8 @@ func TestAskNodeReportsSilenceAsUnavailable(t *testing.T) {
 	}
 }
 
-// A stale cache must not refuse a feature, even while the directory has no majority.
-func TestSupportsChecksTheNewestDirectory(t *testing.T) {
-	for epoch, want := range map[uint64]bool{2: true, 3: false} {
-		err := Supports(t.Context(), &fakeCaller{cached: directoryAt(0)}, func(d *message.Directory) error {
-			if d.Epoch < epoch {
-				return fmt.Errorf("epoch %d is too old", d.Epoch)
-			}
-			return nil
-		})
-		if (err == nil) != want {
-			t.Errorf("a feature of epoch %d: %v", epoch, err)
-		}
+func TestCurrentDirectoryWithoutAMajority(t *testing.T) {
+	if d := CurrentDirectory(t.Context(), &fakeCaller{cached: directoryAt(0)}); d.Epoch != 2 {
+		t.Errorf("CurrentDirectory has epoch %d, want 2, the newest of the nodes that answer", d.Epoch)
 	}
 }

@@ -39,10 +39,6 @@ type table struct {
 // Issue returns the text of the basis of a request that uses these tables, or "" if it cannot have one. It omits the tables that
 // a basis cannot describe, whose lookups the directory then stores as usual.
 func Issue(d *message.Directory, tables []string) string {
-	if d.Format() < message.BasisFormat {
-		return ""
-	}
-
 	b := Basis{Generations: d.Generations(), Fence: d.Fence()}
 	for _, name := range tables {
 		t := d.Table(name)
@@ -124,7 +120,7 @@ func (b *Basis) Current(d *message.Directory) bool {
 //
 // A table that d does not list counts as dropped. So unless b is Current in d, d must come from a linearizable read.
 func (b *Basis) Resolve(d *message.Directory) (tables []message.Table, ok bool) {
-	if d.Format() < message.BasisFormat || b.Generations != d.Generations() { // BASIS2
+	if b.Generations != d.Generations() { // BASIS2
 		return nil, false
 	}
 

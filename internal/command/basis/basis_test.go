@@ -16,7 +16,6 @@ import (
 func newDirectory() *message.Directory {
 	types := []json.RawMessage{json.RawMessage(`"int"`)}
 	return &message.Directory{
-		Settings:  message.Settings{Version: message.BasisFormat},
 		Companies: []message.Company{{ID: 0}, {ID: 1}, {ID: 2}, {ID: 3}},
 		Tables: []message.Table{
 			{Name: "files", ID: "0000000000000f01", Key: "content", Types: types, Companies: 2},
@@ -34,13 +33,12 @@ func TestResolveAfterAChange(t *testing.T) {
 		change            func(d *message.Directory)
 		current, resolves bool
 	}{
-		"nothing":         {func(*message.Directory) {}, true, true},
-		"a move":          {func(d *message.Directory) { d.Table("t").Slots = allIn(1) }, true, true},
-		"a new type":      {func(d *message.Directory) { d.Table("t").Types = append(d.Table("t").Types, []byte(`"int?"`)) }, false, true},
-		"a drop":          {func(d *message.Directory) { d.Tables = nil }, false, true},
-		"a re-creation":   {func(d *message.Directory) { d.Table("t").ID = "00000000000000a3" }, false, true},
-		"a recovery":      {func(d *message.Directory) { d.Companies[3].Generation++ }, false, false},
-		"an older format": {func(d *message.Directory) { d.Settings.Version-- }, true, false},
+		"nothing":       {func(*message.Directory) {}, true, true},
+		"a move":        {func(d *message.Directory) { d.Table("t").Slots = allIn(1) }, true, true},
+		"a new type":    {func(d *message.Directory) { d.Table("t").Types = append(d.Table("t").Types, []byte(`"int?"`)) }, false, true},
+		"a drop":        {func(d *message.Directory) { d.Tables = nil }, false, true},
+		"a re-creation": {func(d *message.Directory) { d.Table("t").ID = "00000000000000a3" }, false, true},
+		"a recovery":    {func(d *message.Directory) { d.Companies[3].Generation++ }, false, false},
 	} {
 		d := newDirectory()
 		want := *d.Table("t")
@@ -96,14 +94,10 @@ func TestAlteredBasisIsRefused(t *testing.T) {
 	}
 }
 
-func TestNoBasisIsIssued(t *testing.T) {
-	old := newDirectory()
-	old.Settings.Version--
-	wide := newDirectory()
-	wide.Table("t").Types = []json.RawMessage{message.JSON(map[string]string{strings.Repeat("x", MaxText): "int"})}
-	for name, d := range map[string]*message.Directory{"an older format": old, "a large type": wide} {
-		if text := Issue(d, []string{"t"}); text != "" {
-			t.Errorf("with %s: Issue = %q, want none", name, text)
-		}
+func TestNoBasisIsIssuedForALargeType(t *testing.T) {
+	d := newDirectory()
+	d.Table("t").Types = []json.RawMessage{message.JSON(map[string]string{strings.Repeat("x", MaxText): "int"})}
+	if text := Issue(d, []string{"t"}); text != "" {
+		t.Errorf("Issue = %q, want none", text)
 	}
 }

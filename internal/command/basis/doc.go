@@ -7,7 +7,7 @@
 //	directory ──Issue──▶ text ──▶ sender ──▶ each attempt ──Parse──▶ Basis ──Resolve──▶ Attempt ──With──▶ the request's context
 //
 //	BASIS1  A basis resolves to the same ID, types and slot map of a table on every node, even after the table has changed.
-//	BASIS2  A basis does not resolve after a restore or a recovery, nor in a format that an older release can serve.
+//	BASIS2  A basis does not resolve after a restore or a recovery.
 //	BASIS3  The text is not trusted. An existing table resolves only to a definition that differs from its own in hints and age.
 //	BASIS4  A basis that is renewed after a recovery keeps its tables, so attempts with either text recognize each other.
 //

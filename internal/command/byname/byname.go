@@ -138,8 +138,7 @@ func (l *Lookups) At(a message.Addr) (message.Reference, bool) {
 	return l.references[i], true
 }
 
-// Checkable is At for a reference that a company can check, which is one with a tag. Before message.AccessByNameFormat, there is
-// none.
+// Checkable is At for a reference that a company can check, which is one with a tag.
 func (l *Lookups) Checkable(a message.Addr) (message.Reference, bool) {
 	r, _ := l.At(a)
 	return r, r.Tag != 0

@@ -14,7 +14,7 @@
 // # Terms
 //
 //	reference  the result of one lookup: a name, its range of addresses and its tag
-//	tag        the number that ties a name to one allocation; 0 if it is unknown, as in older data formats
+//	tag        the number that ties a name to one allocation; 0 if it is unknown, as in a snapshot
 //	fence      a number that identifies the last restore of the heap (message.Directory.Fence)
 //
 // A nil *Lookups remembers nothing, so callers need not ask whether their context has one. docs/design/names.md explains the design.
