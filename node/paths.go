@@ -26,15 +26,12 @@ func (n *Node) receive(_ context.Context, from transport.Peer, m *message.Messag
 		reply(a)
 		return
 	}
-	m.Caller = from.Caller  // the sender's identity comes from its connection, not from the message
-	n.fence.AddKey(from, m) // an older client does not mark its idempotency keys
+	m.Caller = from.Caller // the sender's identity comes from its connection, not from the message
 
 	// A reply passes these from the last to the first.
-	reply = n.withReplyLoss(m, reply)                    // drops it under the injected fault `drop replies`
-	reply = n.recorder.Serve(m, reply)                   // records it for `trace`
-	reply = n.audit.Watch(from, m, reply)                // logs the outcome of an administrative request
-	reply = n.fence.ForClient(from.Release, m, reply)    // refuses it if an old client would misread it
-	reply = n.registers.WithDetourConfig(from, m, reply) // lets an old client reach the registers during an outage
+	reply = n.withReplyLoss(m, reply)     // drops it under the injected fault `drop replies`
+	reply = n.recorder.Serve(m, reply)    // records it for `trace`
+	reply = n.audit.Watch(from, m, reply) // logs the outcome of an administrative request
 
 	n.handleRemote(from.Role, m, reply) // checks the sender, merges copies of a running request, and calls Handle
 }
@@ -160,7 +157,7 @@ func (n *Node) admit(m *message.Message, reply service.Reply) *owner.Replica {
 	if !n.precheck(m, reply) { // its arguments are invalid
 		return nil
 	}
-	if !n.upgrade.Allows(m, reply) { // an older program in the cluster could not apply it
+	if !n.upgrade.Allows(m, reply) { // the cluster's data format does not have the operation yet
 		return nil
 	}
 	return r

@@ -110,7 +110,7 @@ func Relievable(from Load, others []Load) bool {
 // Uneven reports whether the share rule could move slots of a table out of a company. The caller asks before it measures the
 // table, and skips the measurement if the answer is no. Uneven therefore knows only that the table's size is at most from.Stored.
 func (p Policy) Uneven(t *message.Table, from Load) bool {
-	if !p.worthSharing(t, from, from.Stored) {
+	if !p.worthSharing(from, from.Stored) {
 		return false
 	}
 	// How many companies share a table depends on its size: the p.InUse companies that are in use if it is small, and all if it
@@ -126,9 +126,9 @@ func (p Policy) Uneven(t *message.Table, from Load) bool {
 }
 
 // worthSharing reports whether the share rule applies to a table that has size bytes in the company from. Once a leader has been
-// overloaded, it applies to small tables too. It never applies to a table that predates data format 6 (Legacy).
-func (p Policy) worthSharing(t *message.Table, from Load, size uint64) bool {
-	return !t.Legacy && (size >= from.large() || p.Overloaded)
+// overloaded, it applies to small tables too.
+func (p Policy) worthSharing(from Load, size uint64) bool {
+	return size >= from.large() || p.Overloaded
 }
 
 // surplus returns how many slots the share rule would move from one company to another, if the companies 1 to companies share the
@@ -192,7 +192,7 @@ func (p Policy) relieve(from Load, others []Load, part Part) (Move, bool) {
 
 // share is the share rule: it moves slots to the first of others that has much less than a fair share of the table.
 func (p Policy) share(from Load, others []Load, part Part) (Move, bool) {
-	if !p.worthSharing(part.Table, from, part.total()) {
+	if !p.worthSharing(from, part.total()) {
 		return Move{}, false
 	}
 

@@ -121,8 +121,7 @@ func TestNewCompany(t *testing.T) {
 		{"full", 1 << 20, false, 3},
 		{"large", 100 << 10, false, 3},
 		{"small", 1 << 10, false, 0},
-		{"full and legacy", 1 << 20, true, 3},
-		{"large and legacy", 100 << 10, true, 0},
+		{"large and legacy", 100 << 10, true, 3}, // stored directories still have this mark
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := newHeap(3, capacity)
@@ -161,7 +160,7 @@ func TestMovesEnd(t *testing.T) {
 		h := newHeap(1+r.IntN(5), 64<<20)
 		for range 1 + r.IntN(3) {
 			most := uint64(1) << (10 + r.IntN(10))
-			h.addTable(func() uint64 { return r.Uint64N(most) * r.Uint64N(3) }).Legacy = r.IntN(4) == 0
+			h.addTable(func() uint64 { return r.Uint64N(most) * r.Uint64N(3) })
 		}
 		for range 3 {
 			h.allocated[1+r.IntN(len(h.capacity)-1)] = r.Uint64N(60 << 20)

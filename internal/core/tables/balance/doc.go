@@ -13,8 +13,7 @@
 //	        company that has space, until one of the two reaches the cluster's average.
 //	share   A large table has much less than an equal share of its slots in some company, typically a new one. The company gives
 //	        up the slots that it has beyond its own share. In a packed cluster, only the companies in use share a table until it
-//	        takes a quarter of one company, and small tables are shared too once a leader has been overloaded. Tables that
-//	        predate data format 6 (message.Table.Legacy) are exempt, because their clients may be too old to follow a move.
+//	        takes a quarter of one company, and small tables are shared too once a leader has been overloaded.
 //
 // The rules keep these invariants:
 //

@@ -6,8 +6,7 @@
 //
 //   - passes each directory to the replica;
 //   - records the first use of registers in the directory, so that snapshots include them;
-//   - migrates the registers when their members change, if this node leads the directory;
-//   - corrects what clients from before data format 8 see of the registers' placement (oldclients.go).
+//   - migrates the registers when their members change, if this node leads the directory.
 //
 // The record of use and the migration each run in at most one background task. docs/design/registers.md explains the design.
 // Next: package quorum.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/registers"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/registers/quorum"
 	"dmalloc/internal/server/service"
@@ -17,14 +16,10 @@ import (
 type Host interface {
 	service.Host
 
-	// Serving reports whether the node has opened its replicas.
-	Serving() bool
 	// RecordsStart reports whether d records this start of the node.
 	RecordsStart(d *message.Directory) bool
 	// RefreshDirectory fetches the directory from the other nodes.
 	RefreshDirectory(context.Context)
-	// DeadOrUnknown reports whether another node is dead, or has not been heard from since this one started.
-	DeadOrUnknown(message.NodeID) bool
 	// AskOnce sends a request to a node, and waits for the reply. It never resends.
 	AskOnce(context.Context, message.NodeID, *message.Message) (*message.Message, error)
 }
@@ -54,10 +49,6 @@ func (s *Service) Service() service.Service {
 		message.REGPERMIT: s.handle,
 		message.REGSTORE:  s.handle,
 		message.REGLIARS:  s.handle,
-
-		// These change the registers' members.
-		message.REGCHANGE:  s.handleChange,
-		message.REGRECOVER: s.handleRecover,
 	}}
 }
 
@@ -66,10 +57,6 @@ func (s *Service) Service() service.Service {
 func (s *Service) Open(cfg quorum.Config) (err error) {
 	cfg.Ask = askFunc(s.host.AskOnce)
 	cfg.Refresh = s.host.RefreshDirectory
-	cfg.Outage = s.outage
-	cfg.Coordinate = func(ctx context.Context, m *message.Message) (*message.Message, error) {
-		return registers.Coordinate(ctx, s.host.Heap().RegisterClient, m)
-	}
 	s.replica, err = quorum.Open(cfg)
 	return err
 }
@@ -128,7 +115,7 @@ func (s *Service) handle(m *message.Message, reply service.Reply) {
 // reportTimeout limits one attempt of reportUse.
 const reportTimeout = 5 * time.Second
 
-// reportUse records the use of registers that were written without the directory, or before an upgrade.
+// reportUse records the use of registers that were written without the directory, or in a data format that did not record it.
 func (s *Service) reportUse() {
 	unrecorded := s.host.Directory().RegistersUnused() && s.replica.HasUserRegisters()
 	if !unrecorded {

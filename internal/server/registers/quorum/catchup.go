@@ -330,7 +330,7 @@ func (k *Server) fetchValue(
 func (k *Server) call(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
 	ctx, cancel := wait.Within(ctx, requestTimeout)
 	defer cancel()
-	m.Length = message.KnowsLayouts // so that the node does not treat this as the request of an old client
+	m.Length = message.KnowsLayouts // a node of the previous release requires this marker
 	a, err := k.cfg.Ask.Ask(ctx, node, m)
 	if err == nil {
 		err = a.Err()

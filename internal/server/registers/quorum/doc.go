@@ -16,7 +16,6 @@
 //   - A shard is one of the fixed parts into which package ring divides the registers. All its registers have the same replicas.
 //   - A placement says which members are the replicas of each shard.
 //   - A layout is the rule for computing the placement: the number of replicas, and the sites (zones and hosts) of the nodes.
-//   - An old client is one from before data format 8. It ignores layouts, so it may ask the wrong replicas.
 //   - A member is fenced once it has durably adopted the epoch of a membership change, and so rejects requests of older epochs.
 //   - A recovery (`recover registers`) is a membership change that gives up lost members instead of waiting for them.
 //   - A liar is a replica that gives false replies.
@@ -35,8 +34,6 @@
 //	QUORUM7  After a start, a replica serves no value until it knows every earlier recovery. Otherwise the members that a recovery
 //	    gave up could return together, and form a quorum of their old epoch.
 //	QUORUM8  A node that a recovery left out deletes all its registers before it serves a later epoch.
-//	QUORUM9  A client that does not know layouts never gets a quorum of the wrong replicas (oldclients.go). No replica serves
-//	    the epoch of a detour configuration, which leads such a client around the members that are down (detour.go).
 //
 // Signed registers tolerate Byzantine replicas (signed.go; package signed implements the protocol). They use the same store,
 // where each value follows its certificate, and a second store for promises. lie.go injects the fault that makes a node lie.

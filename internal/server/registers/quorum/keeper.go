@@ -57,10 +57,6 @@ type Config struct {
 	Signing      *Signing                 // nil if registers are not signed
 	AwaitConfirm bool                     // serve no value until Confirm is called (QUORUM7)
 	Thresholds   message.Thresholds
-	// Coordinate runs the request of an old client as a whole operation (QUORUM9, oldclients.go).
-	Coordinate func(context.Context, *message.Message) (*message.Message, error)
-	// Outage returns the members that are down. It is called only for an old client whose choice of replicas is wrong.
-	Outage func() Outage
 }
 
 // Server is a node's register replica. Its methods are safe for concurrent use.
@@ -81,7 +77,6 @@ type Server struct {
 	directoryEpoch atomic.Uint64 // the newest epoch that Learn has got from the directory itself, not from a peer
 	confirmed      atomic.Bool   // Confirm has been called, so the Server knows every earlier recovery (QUORUM7)
 	refreshing     atomic.Bool   // a call of cfg.Refresh is in progress
-	coordinating   atomic.Int64  // calls of cfg.Coordinate in progress
 	counts         counts        // for metrics
 	furthest       moveProgress  // how far Move has come
 	sweep          chan struct{} // capacity 1; tells the sweeper to look for shards to delete
@@ -312,13 +307,6 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 
 	if k.liar.mode() == faults.Silent && m.Op != message.REGLIARS { // an injected fault
 		return
-	}
-	fromOldClient := m.Length != message.KnowsLayouts // newer clients put this marker into every request
-	if fromOldClient {
-		handled := k.handleOldClient(m, reply)
-		if handled {
-			return
-		}
 	}
 
 	switch m.Op {

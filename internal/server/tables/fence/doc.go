@@ -1,5 +1,5 @@
 // Package fence refuses the requests that a company would answer wrongly, because the request or the company is out of date. The
-// checks run on the node, before the log, so they apply in every cluster format and to every client.
+// checks run on the node, before the log, so they apply to every client.
 //
 // The node calls [Guard.Admits] for every request to a heap company, just before it reads or proposes. If the request uses a table
 // that the node does not know, the guard fetches the directory first, and the node then serves the request again from the start
@@ -13,13 +13,10 @@
 //	surplus           the slots that a recovered or restored company may still store, although it has given them away
 //	generation        a counter of a company that each restore or recovery raises; a company of generation 0 was never rolled back
 //	repair            the removal of the keys in a company's surplus
-//	format N          a version of the cluster's data format (docs/design/formats.md)
 //
 //	FENCE1  A request that was planned before the last restore, or after one that a rollback has undone, is refused with Stale.
 //	FENCE2  A key whose table or type does not exist is refused with Missing.
 //	FENCE3  A company that has been rolled back serves no key that it may have given away, until it has been repaired.
-//	FENCE4  A client from before format 6 gets no reply that it would misread because keys have moved.
-//	FENCE5  A pre-format-7 client's keyed request leaves a tombstone when its reply is evicted, like that of a current client.
 //	FENCE6  A leader whose company has marked a table as dropped finishes the drop, unless the client does.
 //	FENCE7  The leader of a recovered or restored company deletes the keys of tables that no longer exist, and no others.
 //	FENCE8  A leader whose company's read-only marker disagrees with a namespace's pager corrects it, unless the client does.

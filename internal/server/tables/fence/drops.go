@@ -11,22 +11,13 @@ import (
 	"dmalloc/message"
 )
 
-// handleDrop serves TABLEDROP, which removes a table from the directory. Before it submits the request, it does two things:
-//
-//   - It refuses a drop that began before a restore or a recovery. Newer data formats leave that check to the directory.
-//   - It adds the highest version that the table's companies have issued, in the field Length. The directory keeps that number as
-//     the version floor, so that a later table does not issue the same versions. Older data formats have no such floor.
+// handleDrop serves TABLEDROP, which removes a table from the directory. It adds the highest version that the table's companies
+// have issued, in the field Length. The directory keeps that number as the version floor, so that a later table does not issue
+// the same versions.
 func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {
 	var q message.TableDrop
-	d := g.host.Directory()
-	valid := json.Unmarshal(m.Data, &q) == nil
-	directoryChecks := d.Format() >= message.DropGenerationsFormat
-	// Generations is the sum of all companies' generations, so every restore and recovery raises it.
-	outdated := valid && q.Generations != nil && *q.Generations < d.Generations()
-	if outdated && !directoryChecks {
-		a := m.Answer(message.Stale, "a company was restored or recovered during the drop")
-		a.Index = d.Epoch // tells the client that the refusal is final
-		reply(a)
+	if json.Unmarshal(m.Data, &q) != nil {
+		g.host.Submit(m, reply) // the directory refuses invalid data
 		return
 	}
 
@@ -40,7 +31,7 @@ func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {
 			return
 		}
 		g.host.Submit(&drop, func(a *message.Message) {
-			if a.Status == message.Missing { // a node has finished the drop first, which an older client would report as a failure
+			if a.Status == message.Missing { // a node has finished the drop first (FENCE6), so the client has what it asked for
 				a = m.Answer(message.Done, "")
 				a.Token = m.Token
 			}
@@ -48,13 +39,8 @@ func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {
 		})
 	}
 
-	if d.Format() < message.VersionFloorFormat {
-		submit(nil)
-		return
-	}
-
-	// A client of an earlier release would not supply the version floor, so the node looks it up. Slow passes the function's
-	// result to submit. That result is nil, unless the lookup has failed or this process was paused in the meantime.
+	// Slow passes the function's result to submit. That result is nil, unless the lookup has failed or this process was paused in
+	// the meantime.
 	g.host.Slow(m, submit, service.QueryTimeout, func(ctx context.Context) (_ *message.Message, err error) {
 		drop.Length, err = g.newestVersion(ctx, &q.Table)
 		if err != nil {

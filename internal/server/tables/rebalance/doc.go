@@ -17,10 +17,8 @@
 //	            has work left. An idle cluster therefore sends no message for this service.
 //	REBALANCE2  A move begins only while no other is in progress, unless that one has made the others wait for a minute.
 //	            Of two moves that were planned at the same time, the directory accepts only the first.
-//	REBALANCE3  The service does nothing in a cluster whose format is older than 6.
 //	REBALANCE4  After a company has refused a move for lack of space, the leader plans no other move to it until it has freed
 //	            space, or for an hour. A cancelled move restores the loads, so the planner alone would repeat it forever.
-//	REBALANCE5  No move begins while a reachable node serves a client from before format 6, which could not follow it.
 //	REBALANCE6  In a packed cluster, a change is refused for lack of space only after a review that began later has found no move
 //	            to make, or while reviews keep failing. Until then it waits, and the company stores no reply to it.
 //

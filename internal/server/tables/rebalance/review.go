@@ -25,11 +25,8 @@ const (
 	keysPerBatch = 1000
 )
 
-// These end a review that must be repeated, although nothing has failed.
-var (
-	errPaused     = errors.New("an old client is connected") // it could not follow moved keys (REBALANCE5)
-	errIncomplete = errors.New("some companies cannot take keys now")
-)
+// errIncomplete ends a review that must be repeated, although nothing has failed.
+var errIncomplete = errors.New("some companies cannot take keys now")
 
 // review continues an unfinished move out of r's company, or else plans and runs a new one. Its steps are:
 //
@@ -44,9 +41,6 @@ var (
 // again means that the review must be repeated even if nothing changes. If it is false and there is no error, no move can help,
 // and visit gives the waiting changes their final answer.
 func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (again bool, err error) {
-	// If an old client prevents the move, Service.decide says so when it refuses a change.
-	defer func() { s.queues[r.ID].paused.Store(errors.Is(err, errPaused)) }()
-
 	d := s.host.Directory()
 	if blocked != nil { // the review may end in refusing those changes, which a stale directory must not cause
 		ctx, cancel := wait.Within(s.host.Context(), planTimeout)
@@ -130,9 +124,6 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	// Record it in the directory, unless the plan is already out of date, and run it.
 	ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 	defer cancel()
-	if err := s.checkClients(ctx); err != nil {
-		return true, err
-	}
 	current, err := s.host.Heap().Decided(ctx)
 	if err != nil || layoutOf(current) != layoutOf(d) {
 		return true, err
@@ -169,16 +160,6 @@ func (s *Service) repair(d *message.Directory, r *owner.Replica, x *schedule) er
 	}
 	x.repaired = true
 	return nil
-}
-
-// checkClients returns errPaused if a client could not follow a move (REBALANCE5).
-func (s *Service) checkClients(ctx context.Context) error {
-	report, err := s.host.Heap().Status(ctx)
-	if err == nil && len(report.OldClients) > 0 {
-		s.paused.Add(1)
-		return errPaused
-	}
-	return err
 }
 
 // finish runs a table's move to its end. The changes that wait for space are proposed again as it proceeds, and all that remain

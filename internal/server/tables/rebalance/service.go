@@ -2,12 +2,10 @@ package rebalance
 
 import (
 	"errors"
-	"sync/atomic"
 	"time"
 	"weak"
 
 	"dmalloc/internal/core/backoff"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/tables/balance"
 	"dmalloc/internal/server/company/owner"
@@ -44,7 +42,6 @@ type Service struct {
 	stalls *stall.Watch                  // tells whether the process was paused while a change waited
 	wake   chan struct{}                 // wakes run
 	led    schedules                     // of the companies that this node leads; used only by run
-	paused atomic.Uint64                 // moves that were not begun because of an old client
 	queues [message.MaxCompany + 1]queue // by company, the changes that wait for space
 }
 
@@ -65,18 +62,14 @@ func New(host service.Host, stalls *stall.Watch) *Service {
 
 // Service returns the callbacks that the node must call.
 func (s *Service) Service() service.Service {
-	return service.Service{Name: "rebalance", Run: s.run, Counters: s.counters, Tick: s.tick}
+	return service.Service{Name: "rebalance", Run: s.run, Tick: s.tick}
 }
 
 // tick wakes run, if there are slots that can move.
 func (s *Service) tick() {
-	if d := s.host.Directory(); len(d.Tables) > 0 && directory.CanMoveSlots(d) == nil { // REBALANCE3
+	if len(s.host.Directory().Tables) > 0 {
 		wait.Signal(s.wake)
 	}
-}
-
-func (s *Service) counters() []message.Counter {
-	return []message.Counter{{Name: "slot_moves_paused", Value: s.paused.Load()}}
 }
 
 // run visits the companies that this node leads whenever it is woken.
@@ -131,8 +124,8 @@ func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
 		waiters = nil
 	}
 
-	// Schedule the next review. These two errors only mean that it must be repeated, and Stale that another move was first.
-	if errors.Is(err, errPaused) || errors.Is(err, errIncomplete) {
+	// Schedule the next review. errIncomplete only means that it must be repeated, and Stale that another move was first.
+	if errors.Is(err, errIncomplete) {
 		again, err = true, nil
 	}
 	if err != nil && s.host.Context().Err() == nil && message.CodeOf(err) != message.Stale {
@@ -149,7 +142,7 @@ func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64
 		l.Capacity = c.Capacity
 	}
 	service.View(r, func(c *company.Company) {
-		status := c.StatusIn(d.Format())
+		status := c.Status()
 		l.Stored = c.Stored()
 		l.LargestFree = status.LargestFree
 		index = status.Index
@@ -205,10 +198,10 @@ type schedule struct {
 // exhausted records the result of a review for waiting changes, and reports whether they must be refused (REBALANCE6). again and
 // err are the results of Service.review.
 func (x *schedule) exhausted(now time.Time, again bool, err error) bool {
-	// The review has an answer. Refuse the changes if an old client prevents moves, or if there is nothing left to move.
-	if err == nil || errors.Is(err, errPaused) {
+	// The review has an answer. Refuse the changes if there is nothing left to move.
+	if err == nil {
 		x.failed = time.Time{}
-		return err != nil || !again
+		return !again
 	}
 
 	// The review has failed. Refuse them once the failures have lasted for blockedPatience. A long gap starts a new series.

@@ -72,9 +72,6 @@ func (s *Service) startElsewhere(ctx context.Context, created message.Table, fir
 		if err != nil || !ok {
 			return err
 		}
-		if err := s.checkClients(ctx); err != nil { // an old client could not follow the move
-			return err
-		}
 		if err := s.host.Heap().BeginMove(ctx, d, t, t.SlotsOf(first.Company), to); err != nil {
 			return err
 		}

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/server/service"
@@ -61,7 +60,6 @@ type waiter struct {
 // queue holds the waiters of one company.
 type queue struct {
 	moving atomic.Bool // this node is moving slots out of the company
-	paused atomic.Bool // the last review found a move, but an old client prevented it
 	expire func()      // releases the waiters that have expired
 
 	mu      sync.Mutex  // guards what follows
@@ -78,7 +76,7 @@ type queue struct {
 func (s *Service) AwaitSpace(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		changesKeys := m.Op != message.BATCH || m.Value == uint64(message.CHANGE) // a batch's Value is the operation of its elements
-		if !directory.CanPack(s.host.Directory()) || m.Company > message.MaxCompany || !changesKeys {
+		if !s.host.Directory().Settings.Packed || m.Company > message.MaxCompany || !changesKeys {
 			next(m, reply)
 			return
 		}
@@ -151,16 +149,7 @@ func (s *Service) propose(w *waiter) {
 // decide proposes a change for the last time. If it does not fit, the company refuses it and remembers that.
 func (s *Service) decide(w *waiter) {
 	w.m.Flags &^= message.Deferrable
-	paused := w.deferred && s.queues[w.m.Company].paused.Load()
-	s.submit(w, func(a *message.Message) {
-		// If only an old client keeps the keys from moving, say so. Setting Final makes clients show the text as it is.
-		if paused && a.Status == message.OutOfMemory && a.Final == message.NoNode {
-			a.Final = s.host.ID()
-			a.Text = fmt.Sprintf("company %s is full, and keys cannot move to other companies while a program with an old dmalloc client is connected; "+
-				"nothing was changed; rebuild or stop that program (`status` names its node); moves resume 10 minutes after it disconnects", w.m.Company)
-		}
-		w.reply(a)
-	})
+	s.submit(w, w.reply)
 }
 
 // busy refuses a change that cannot wait any longer. Its client sends it again.

@@ -98,8 +98,8 @@ func TestFailingReviewsEndTheWait(t *testing.T) {
 	if !x.exhausted(now.Add(blockedPatience), true, errIncomplete) {
 		t.Error("changes keep waiting for a company that is down")
 	}
-	if x.exhausted(now.Add(time.Hour), true, errIncomplete) || !x.exhausted(now.Add(time.Hour), true, errPaused) {
-		t.Error("an old failure counts, or changes wait while moves are paused")
+	if x.exhausted(now.Add(time.Hour), true, errIncomplete) {
+		t.Error("an old failure counts")
 	}
 }
 

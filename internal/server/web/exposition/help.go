@@ -20,7 +20,7 @@ var Help = map[string]string{
 
 	// Versions.
 	"dmalloc_build_info":            "Always 1. The label has the version of dmalloc that this node runs.",
-	"dmalloc_data_format":           "Data format of the cluster, which `upgrade` raises.",
+	"dmalloc_data_format":           "Data format of the cluster. It rises when all nodes support a newer one.",
 	"dmalloc_data_format_supported": "Newest data format that this node's version supports.",
 
 	// The disk.
@@ -52,7 +52,6 @@ var Help = map[string]string{
 	"dmalloc_company_used_bytes":           "Bytes allocated in the company.",
 	"dmalloc_moves_total":                  "Replica moves planned by this node as the directory's leader.",
 	"dmalloc_replicas_moved_total":         "Replica moves carried out by this node.",
-	"dmalloc_slot_moves_paused_total":      "Times that this node postponed a slot move because a client from before format 6 was in use.",
 	"dmalloc_transactions_settled_total":   "Multi-company allocations that this node resolved because their client had disappeared.",
 
 	// Memory.
@@ -113,7 +112,7 @@ var Help = map[string]string{
 	"dmalloc_gossip_packets_unsent_total":   "Failure detector packets that could not be sent.",
 
 	// Raft logs and replicas.
-	"dmalloc_log_syncs_total":            "Syncs of a single company's log, outside the shared journal. Counted with data format 5 or later.",
+	"dmalloc_log_syncs_total":            "Syncs of a single company's log, outside the shared journal.",
 	"dmalloc_journal_syncs_total":        "Writes to the shared journal, each of which made the logs of several companies durable.",
 	"dmalloc_journal_syncs_shared_total": "Log syncs that were replaced by writes to the shared journal.",
 	"dmalloc_replicas_resting":           "Replicas on this node whose companies are quiescent: idle and not exchanging heartbeats.",
