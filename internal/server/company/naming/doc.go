@@ -5,7 +5,8 @@
 // makes them unique. An entry of the index counts only while its tag is live.
 //
 // A tag is a number. It is pending until the directory has accepted the name, then live, and ends when the name is removed or the
-// allocation is freed. Clusters of data format 5 have no tags, so an entry from that time has tag 0 until it is adopted: given a tag.
+// allocation is freed. An entry from data format 5, which had no tags, has tag 0 until it is adopted: given a tag. Such entries come
+// from old data directories and from restores of old snapshots.
 //
 //	new name   company: issue a pending tag ──▶ directory: add the entry ──▶ company: confirm or reject, and store the answer
 //	removal    directory: select the entry ──▶ company: end the tag ──▶ directory: purge the entry

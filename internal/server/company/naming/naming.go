@@ -114,16 +114,6 @@ func Set(
 	request *message.Message,
 	n message.Name,
 ) (*message.Message, error) {
-	// An older client sees only the names that d.Names lists, so it could not see a new one beyond that list. Refuse it in that
-	// case, unless its name is already listed, which means that the request is a retry.
-	retry := slices.ContainsFunc(d.Names, func(e message.Name) bool {
-		return e.Name == n.Name && e.Address == n.Address
-	})
-	olderClient := request.Size != message.KnowsIndex // a newer client says in Size that it knows the whole index
-	listFull := d.MoreNames || len(d.Names) >= message.MaxListedNames
-	if olderClient && !retry && listFull {
-		return request.Answer(message.OutOfMemory, fmt.Sprintf("cannot create a name: the cluster has at least %d names, which is the limit for this older client; use a current version of dmalloc", message.MaxListedNames)), nil
-	}
 	return issue(ctx, c, d, numberedAs(request, message.TAG, message.TagIssue), n)
 }
 
@@ -148,7 +138,7 @@ func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.
 	message.Set(m, message.NameStep{Step: message.TagEnd, Tag: n.Tag, Generation: generation})
 	a, err := c.Forward(ctx, homeOf(n), m)
 
-	// Purge the entry at once, because older clients ignore tags. After a failure, Sync purges it later.
+	// Purge the entry at once, so that cached directories do not list it any longer. After a failure, Sync purges it later.
 	if err == nil && a.Status == message.Done {
 		_ = send(ctx, c, 0, entryMessage(message.NamePurge, n, generation)) // NAMING2
 	}
@@ -228,7 +218,7 @@ func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name)
 	}
 
 	// Tell the directory the outcome. If the company has granted the tag, add it to the entry. Complete has usually done so already,
-	// but not if the company had the tag before, as it does after the restore of a snapshot that an older client took. If the
+	// but not if the company had the tag before, as it does after the restore of a snapshot that a client of format 5 took. If the
 	// company has refused the tag for good, purge the entry instead. That is so if nothing is allocated there (NotAllocated), the
 	// address is inside an allocation (InvalidArgument), or the allocation has another name (Taken).
 	step := uint64(message.NamePurge)

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
@@ -26,8 +25,8 @@ import (
 // Handlers must not block, so steps that wait for the directory run in the background (spawn).
 //
 // Freeing is concerned only with the listed names, which are those in Directory.Names, the part of the index that every node and
-// client caches. Much of the code below serves data format 5, whose entries have no tags and so do not end with their
-// allocations. It must know of such an entry before it passes a free on, and so may first have to fetch a newer directory.
+// client caches. An entry from data format 5 has no tag until it is adopted, and so would not end with its allocation.
+// The service must know of such an entry before it passes a free on, and so may first have to fetch a newer directory.
 
 const (
 	stepTimeout = 2 * time.Second  // for one step; the client's next attempt or the next sweep continues after a timeout
@@ -61,24 +60,7 @@ func (s *Server) Service() service.Service {
 		message.TAG:   s.handleTag,
 		message.NAME:  s.handleName,
 		message.NAMES: s.readNames,
-		message.TAGS:  s.readTags,
 	}}
-}
-
-// readTags serves TAGS, with which a client looks up a name. If the reply describes the allocation, the client goes on to send
-// requests with name checks, which only newer formats support. In older formats readTags therefore removes that description. The
-// client cannot decide this by itself, because nothing tells it of an upgrade.
-func (s *Server) readTags(m *message.Message, reply service.Reply) {
-	if s.host.Directory().Format() >= message.AccessByNameFormat {
-		s.host.Submit(m, reply)
-		return
-	}
-	s.host.Submit(m, func(a *message.Message) {
-		// Remove what describes the allocation.
-		a.Size = 0
-		a.Txn = message.Txn{}
-		reply(a)
-	})
 }
 
 // spawn runs f in the background. It returns false if the node is stopping or already runs too many such tasks.
@@ -185,23 +167,14 @@ func (s *Server) submitWithName(m *message.Message, reply service.Reply, next se
 			reply(a)
 		}
 	}
-
-	// Tags came with format 6. A client with a newer epoch may know of an upgrade that the cached directory lacks.
-	if d := s.host.Directory(); directory.HasTags(d) || m.Epoch <= d.Epoch {
-		next(m, complete)
-		return
-	}
-	s.beforeLogging(m, reply, func(ctx context.Context) { // so fetch the directory first
-		_, _ = s.freshDirectory(ctx) // after a failure the old format applies, in which the client sets the name afterward
-		next(m, complete)
-	})
+	next(m, complete)
 }
 
-// handleName handles NAME. From format 6 on, the directory's leader passes a client's request on to the allocation's company.
+// handleName handles NAME. The directory's leader passes a client's request on to the allocation's company.
 func (s *Server) handleName(m *message.Message, reply service.Reply) {
 	m.Company = 0
 	fromClient := m.Value <= message.NameRemove // Value is the step, and the later steps are those that nodes send
-	if !fromClient || s.leading(0) == nil || !directory.HasTags(s.host.Directory()) {
+	if !fromClient || s.leading(0) == nil {
 		s.host.Submit(m, reply)
 		return
 	}
@@ -266,15 +239,13 @@ func (s *Server) ReleaseNames(next service.Handler) service.Handler {
 }
 
 // mayLackNames reports whether the cached directory d may lack the name of an allocation that m frees. That is so if this node or
-// the client knows of a newer epoch. A transaction does not say which epoch its client knows, so in a format without tags, every
-// transaction that frees something counts.
+// the client knows of a newer epoch.
 func (s *Server) mayLackNames(d *message.Directory, m *message.Message) bool {
 	behind := s.listedAt.Load() > d.Epoch
 	if m.Op == message.FREE { // it carries the epoch that its client knows, but a transaction does not
 		return behind || m.Epoch > d.Epoch
 	}
-	mayBeStale := behind || !directory.HasTags(d)
-	return mayBeStale && len(message.FreedBy(m.Data)) > 0
+	return behind && len(message.FreedBy(m.Data)) > 0
 }
 
 // AwaitAdoption is a stage of BATCH. A company skips the frees of named allocations in a batch, and the client then sends them as
@@ -287,73 +258,60 @@ func (s *Server) AwaitAdoption(next service.Handler) service.Handler {
 			return
 		}
 
-		admit := func(d *message.Directory) {
-			untagged := func(e message.Name) bool { return e.Tag == 0 && homeOf(e) == m.Company }
-			if slices.ContainsFunc(d.Names, untagged) {
-				reply(m.Answer(message.Busy, fmt.Sprintf("cannot free a batch of allocations while company %s is converting its names from data format 5; nothing was changed; try again", m.Company)))
-				return
-			}
-			next(m, reply)
-		}
-
-		if d := s.host.Directory(); directory.HasTags(d) {
-			admit(d)
+		untagged := func(e message.Name) bool { return e.Tag == 0 && homeOf(e) == m.Company }
+		if slices.ContainsFunc(s.host.Directory().Names, untagged) {
+			reply(m.Answer(message.Busy, fmt.Sprintf("cannot free a batch of allocations while company %s is converting its names from data format 5; nothing was changed; try again", m.Company)))
 			return
 		}
-		s.beforeLogging(m, reply, func(ctx context.Context) { // format 5 has no BATCH, so the client knows of an upgrade
-			d, _ := s.freshDirectory(ctx)
-			admit(d)
-		})
+		next(m, reply)
 	}
 }
 
-// freedNames lists the entries of d for the allocations that m frees, and predicts whether m can succeed.
-func (s *Server) freedNames(d *message.Directory, m *message.Message) (names []message.Name, possible bool) {
-	if !mayFreeNames(d, m) {
-		return nil, false
+// freedNames lists the entries of d for the allocations that m frees.
+func (s *Server) freedNames(d *message.Directory, m *message.Message) (names []message.Name) {
+	if len(d.Names) == 0 {
+		return nil
+	}
+	r := s.leading(m.Company)
+	if r == nil {
+		return nil
 	}
 
-	var freed []message.Addr
-	if r := s.leading(m.Company); r != nil {
-		service.View(r, func(c *company.Company) { freed, possible = c.Frees(d.Format(), m) })
-	}
-	for _, a := range freed {
+	for _, a := range freedAddresses(r, m) {
 		if i := slices.IndexFunc(d.Names, func(e message.Name) bool { return e.Address == a }); i >= 0 {
 			names = append(names, d.Names[i])
 		}
 	}
-	return names, possible
+	return names
 }
 
-// mayFreeNames reports whether m may free an allocation that d lists. It does not look at the company's state.
-func mayFreeNames(d *message.Directory, m *message.Message) bool {
-	if len(d.Names) == 0 {
-		return false
-	}
+// freedAddresses lists the allocations that m asks to free in the company of r.
+func freedAddresses(r *owner.Replica, m *message.Message) []message.Addr {
 	switch m.Op {
 	case message.FREE:
-		return d.NameOf(m.Address) != ""
-	case message.CHANGE, message.PREPARE:
-		return len(message.FreedBy(m.Data)) > 0
+		return []message.Addr{m.Address}
+	case message.COMMITPREPARED: // only its PREPARE had the items
+		var freed []message.Addr
+		service.View(r, func(c *company.Company) {
+			items, _ := c.PreparedItems(m.Txn) // none if the transaction has ended
+			freed = message.FreedBy(items)
+		})
+		return freed
 	}
-	return true // the other steps of a transaction do not list what they free
+	return message.FreedBy(m.Data)
 }
 
 // freeWithNames passes a request that may free named allocations to next. The log entry that frees an allocation also ends the tags
 // of its names, so the directory's entries only need to be purged afterwards. Entries from format 5 have no tags, and are adopted first.
 func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply service.Reply, next service.Handler) {
-	names, possible := s.freedNames(d, m)
+	names := s.freedNames(d, m)
 	if len(names) == 0 {
 		next(m, reply)
 		return
 	}
-	if !directory.HasTags(d) {
-		s.freeUntagged(names, possible, m, reply, next)
-		return
-	}
 
-	// The free does not depend on the purge, but purging the listed entries before the reply keeps cached directories up to date,
-	// and with them the clients that do not know tags. Sweep purges the entries that are not listed, and those for which this fails.
+	// The free does not depend on the purge, but purging the listed entries before the reply keeps cached directories up to date.
+	// Sweep purges the entries that are not listed, and those for which this fails.
 	purge := func(a *message.Message) {
 		if a.Status != message.Done || m.Op == message.PREPARE { // a PREPARE frees nothing yet
 			reply(a)

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
@@ -18,9 +17,6 @@ import (
 // left pending, and adopts entries from format 5. When there is nothing to do, its cost does not depend on the number of names.
 func (s *Server) Sweep(r *owner.Replica) {
 	d := s.host.Directory()
-	if !directory.HasTags(d) { // format 5 has no tags, and so none of this work
-		return
-	}
 	if c := d.Company(r.ID); c != nil && c.Unindexed { // restored or recovered, and the directory lacks its names
 		s.sweep(r, func(context.Context) { s.load(r) }) // load sets its own timeouts, because it may take longer than one step
 		return
