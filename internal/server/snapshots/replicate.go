@@ -64,7 +64,7 @@ func (s *Service) owns(d *message.Directory, id message.CompanyID) bool {
 	}
 	// The snapshot has a company that this cluster lacks. Its part has no owners, so package ring chooses the nodes that store
 	// it.
-	return ring.StoresForeignPart(d, id, s.host.ID())
+	return slices.Contains(ring.SnapshotNodes(d, id), s.host.ID())
 }
 
 // fetchOwned fetches a snapshot's manifest, and the missing parts that this node owns. It also fails if one of the parts that it

@@ -49,7 +49,7 @@ func TestOrderOfFilling(t *testing.T) {
 func TestOrderOfFillingOnOneHost(t *testing.T) {
 	for g, want := range map[Grouping]string{ByHosts: "1112223334441234", ByOwners: "1234123412341234"} {
 		var e Estimates
-		e.Learn(planOn(message.LatestFormat, "a a a a"))
+		e.Learn(planOn("a a a a"))
 		if got := fill(&e, g); got != want {
 			t.Errorf("grouping %d: got %s, want %s", g, got, want)
 		}

@@ -11,8 +11,7 @@ import (
 type Grouping int
 
 const (
-	// ByHosts groups the companies whose owners run on the same hosts. Before message.HostPackingFormat it equals ByOwners,
-	// because the directory applies it when it creates a table.
+	// ByHosts groups the companies whose owners run on the same hosts.
 	ByHosts Grouping = iota
 	// ByOwners groups only the companies that have the same owners. It is slower if nodes share a host, but gives every node data.
 	ByOwners
@@ -111,14 +110,13 @@ type machine struct {
 // machinesOf returns the machine of each voting replica of c, sorted. Learners do not count, so the result changes only when a
 // membership change is complete.
 func (g Grouping) machinesOf(d *message.Directory, c *message.Company) []machine {
-	byHosts := g == ByHosts && d.Format() >= message.HostPackingFormat
 	machines := make([]machine, 0, len(c.Owners))
 	for _, o := range c.Owners {
 		if o.Joining {
 			continue
 		}
 		m := machine{node: o.Node}
-		if n := d.Node(o.Node); byHosts && n != nil && n.Host != "" {
+		if n := d.Node(o.Node); g == ByHosts && n != nil && n.Host != "" {
 			m = machine{host: n.Host}
 		}
 		machines = append(machines, m)

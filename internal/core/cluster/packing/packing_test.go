@@ -38,32 +38,30 @@ func TestInUse(t *testing.T) {
 }
 
 // planOn returns a packed cluster that has one node and one company for each word of hosts. A dash is an unknown host.
-func planOn(format int, hosts string) *message.Directory {
+func planOn(hosts string) *message.Directory {
 	names := strings.Split(strings.ReplaceAll(hosts, "-", ""), " ")
-	return ring.Plan(message.Settings{Version: format, Nodes: len(names), Replicas: 3, Memory: 48 << 20, Packed: true}, names)
+	return ring.Plan(message.Settings{Version: message.LatestFormat, Nodes: len(names), Replicas: 3, Memory: 48 << 20, Packed: true}, names)
 }
 
 func TestInUseOnSharedHosts(t *testing.T) {
 	for _, c := range []struct {
 		hosts   string
-		format  int
 		widened int
 		want    string
 		spare   bool
 	}{
-		{"a a a a a", message.LatestFormat, 0, "[1]", true},
-		{"a a a a a", message.LatestFormat, 1, "[1 2]", true},
-		{"a a a a a", message.LatestFormat, 4, "[1 2 3 4 5]", false},
-		{"a a a a a", message.HostPackingFormat - 1, 0, "[1 2 3 4 5]", false},
-		{"a a a a a a a a a", message.LatestFormat, 0, "[1 2]", true}, // PACKING4
-		{"a a a a a a a a a", message.LatestFormat, 1, "[1 2 3]", true},
-		{"a a a a a a a a a", message.LatestFormat, 7, "[1 2 3 4 5 6 7 8 9]", false},
-		{"a a b b c c", message.LatestFormat, 0, "[1]", true},
-		{"a b c d e", message.LatestFormat, 0, "[1 2 3 4 5]", false}, // PACKING1
-		{"a a a a b", message.LatestFormat, 0, "[1 4]", true},
-		{"- - - - -", message.LatestFormat, 0, "[1 2 3 4 5]", false},
+		{"a a a a a", 0, "[1]", true},
+		{"a a a a a", 1, "[1 2]", true},
+		{"a a a a a", 4, "[1 2 3 4 5]", false},
+		{"a a a a a a a a a", 0, "[1 2]", true}, // PACKING4
+		{"a a a a a a a a a", 1, "[1 2 3]", true},
+		{"a a a a a a a a a", 7, "[1 2 3 4 5 6 7 8 9]", false},
+		{"a a b b c c", 0, "[1]", true},
+		{"a b c d e", 0, "[1 2 3 4 5]", false}, // PACKING1
+		{"a a a a b", 0, "[1 4]", true},
+		{"- - - - -", 0, "[1 2 3 4 5]", false},
 	} {
-		d := planOn(c.format, c.hosts)
+		d := planOn(c.hosts)
 		d.Widened = c.widened
 		if got, spare := fmt.Sprint(InUse(d)), HasSpare(d, 1); got != c.want || spare != c.spare {
 			t.Errorf("got %s in use and spare %t, want %+v", got, spare, c)
@@ -74,7 +72,7 @@ func TestInUseOnSharedHosts(t *testing.T) {
 // PACKING4, for every number of local nodes that has a company each.
 func TestWeightsInUseAddUpToTheCompanies(t *testing.T) {
 	for nodes := 4; nodes <= message.MaxCompany; nodes++ {
-		d := planOn(message.LatestFormat, "a"+strings.Repeat(" a", nodes-1))
+		d := planOn("a" + strings.Repeat(" a", nodes-1))
 		inUse := InUse(d)
 		weight := Weight(d, 1)
 		enough := len(inUse)*weight >= nodes

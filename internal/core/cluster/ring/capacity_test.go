@@ -44,19 +44,17 @@ func TestCapacitiesCoverNeedsThatFit(t *testing.T) {
 
 func TestFit(t *testing.T) {
 	for _, tc := range []struct {
-		format  int
 		used    Usage
 		divides bool
 		why     string
 	}{
-		{message.NeedsFormat, Usage{1: 8 << 20, 2: 0, 3: 0}, false, ""},
-		{message.NeedsFormat, Usage{1: 16 << 20, 2: 7 << 20, 3: 0}, true, ""},
-		{message.NeedsFormat, Usage{1: 16 << 20, 2: 9 << 20, 3: 0}, false, "company 1 uses 16 MiB, but its capacity would be 8 MiB, and other companies can spare the rest only with --memory 26MiB or more"},
-		{message.NeedsFormat - 1, Usage{1: 11 << 20, 2: 0, 3: 0}, false, "company 1 uses 11 MiB, but its capacity would be 8 MiB (after `upgrade`, other companies can spare the rest)"},
+		{Usage{1: 8 << 20, 2: 0, 3: 0}, false, ""},
+		{Usage{1: 16 << 20, 2: 7 << 20, 3: 0}, true, ""},
+		{Usage{1: 16 << 20, 2: 9 << 20, 3: 0}, false, "company 1 uses 16 MiB, but its capacity would be 8 MiB, and other companies can spare the rest only with --memory 26MiB or more"},
 	} {
-		d := Plan(message.Settings{Version: tc.format, Nodes: 3, Replicas: 3, Memory: 48 << 20}, nil)
+		d := Plan(message.Settings{Version: message.LatestFormat, Nodes: 3, Replicas: 3, Memory: 48 << 20}, nil)
 		if needs, why := Fit(d, WithMemory(d, 0, 24<<20), tc.used); why != tc.why || (needs != nil) != tc.divides {
-			t.Errorf("%v in format %d: needs %v, %q", tc.used, tc.format, needs, why)
+			t.Errorf("%v: needs %v, %q", tc.used, needs, why)
 		}
 	}
 }

@@ -29,11 +29,8 @@ func Fit(d, next *message.Directory, used Usage) (needs Usage, why string) {
 	why = fmt.Sprintf("company %s uses %s, but its capacity would be %s", c.ID, message.RoughSize(used[c.ID]), message.RoughSize(c.Capacity))
 	next = placementOf(next) // a copy, in which to try the needs
 	SetNeeds(next, used)
-	switch {
-	case shortfall(d, next, used) != nil:
+	if shortfall(d, next, used) != nil {
 		return nil, why + ", and other companies can spare the rest only with --memory " + EnoughMemory(next) + " or more"
-	case d.Format() < message.NeedsFormat:
-		return nil, why + " (after `upgrade`, other companies can spare the rest)"
 	}
 	return used, ""
 }

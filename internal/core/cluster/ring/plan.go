@@ -85,7 +85,7 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 		}
 		d.Companies = append(d.Companies, company(message.CompanyID(k+1), owners))
 	}
-	if s.Version >= message.ZonesFormat { // older formats keep the plain circle, as older programs compute it
+	if firstRulesOf(s.Version).spreadsFounders {
 		spreadFounders(d, around)
 	}
 

@@ -136,11 +136,6 @@ func MemoryToReplace(d *message.Directory, b Liveness) uint64 {
 	}
 
 	// It does not fit. Compute the memory with which every node could give its companies the wanted capacities.
-	if d.Format() < message.NeedsFormat { // the shares are equal, so each must cover the largest company
-		for id := range wanted {
-			wanted[id] = largest
-		}
-	}
 	SetNeeds(next, wanted)
 	return memoryForNeeds(next)
 }

@@ -100,7 +100,7 @@ func (p *planner) cancelTrim() (Change, bool) {
 		needsAllLive := len(live)-1 <= (voters-1)/2 // without one live voter, the other live ones would not be a majority
 		for _, o := range live {
 			canStay := o.Leaving && p.isUsable[o.Node] && !p.down(o.Node)
-			if canStay && needsAllLive && p.d.Format() >= message.ReplicasFormat {
+			if canStay && needsAllLive {
 				return p.move(c, o.Node, o.Replica) // a move to the replica's own node cancels its removal
 			}
 		}
@@ -123,7 +123,7 @@ func RegistersIgnoreSites(d *message.Directory) bool {
 }
 
 // WantedLayout returns the layout that the registers should have: the number of replicas, and the sites of the nodes by which
-// these are spread. It has sites only if they can affect the placement, because older clients do not know them.
+// these are spread. It has sites only if they can affect the placement, because each change of the layout starts a move.
 func WantedLayout(d *message.Directory) message.RegisterLayout {
 	// RegisterReplicas is 0 until a user sets it. The registers then keep their present number of replicas.
 	l := message.RegisterLayout{Replicas: cmp.Or(d.RegisterReplicas, d.Registers.Replicas)}
@@ -143,8 +143,7 @@ func WantedLayout(d *message.Directory) message.RegisterLayout {
 		return someShareZone || someShareHost
 	}
 	// They also matter only if there are more nodes than replicas, because otherwise every node has every register.
-	mayUseSites := d.Format() >= message.ReplicasFormat && !RegistersIgnoreSites(d)
-	if mayUseSites && l.Replicas < len(present) && slices.ContainsFunc(present, sharesWithSome) {
+	if l.Replicas < len(present) && slices.ContainsFunc(present, sharesWithSome) {
 		l.Sites = all
 	}
 	return l

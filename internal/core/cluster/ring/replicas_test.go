@@ -30,9 +30,6 @@ func TestRegistersSpreadOverHosts(t *testing.T) {
 	if got := sum.Sum32(); got != 0xaa9fa9a {
 		t.Errorf("the placement of stored registers has changed: checksum %#x", got)
 	}
-	if d.Settings.Version = message.ReplicasFormat - 1; WantedLayout(d).Sites != nil {
-		t.Error("the layout has sites, which older nodes would ignore")
-	}
 }
 
 func TestEveryNumberOfReplicasIsReached(t *testing.T) {
@@ -74,14 +71,36 @@ func TestCheckReplicas(t *testing.T) {
 	}
 }
 
-func TestSitesDoNotShutOutOlderClients(t *testing.T) {
-	for _, s := range []message.Settings{{Signed: true, RegisterReplicas: 4}, {Acks: "all"}} {
-		s.Version, s.Nodes, s.Replicas = message.LatestFormat, 6, 3
-		d := Plan(s, []string{"a", "a", "b", "b", "c", "c"})
-		asked, zoned := d.Clone(), d.Clone()
-		asked.Replicas, zoned.Nodes[0].Zone = 3, "x"
-		if WantedLayout(d).Sites != nil || WantedLayout(asked).Sites == nil || WantedLayout(zoned).Sites == nil {
-			t.Errorf("%+v: by default %v, after `replicas` %v, with a zone %v", s, WantedLayout(d), WantedLayout(asked), WantedLayout(zoned))
+func TestEveryKindOfRegisterIsSpread(t *testing.T) {
+	for _, s := range []message.Settings{{}, {Signed: true, RegisterReplicas: 4}, {Acks: "all"}} {
+		for format := message.OldestFormat; format <= message.LatestFormat; format++ {
+			s.Version, s.Nodes, s.Replicas, s.Memory = format, 6, 3, 1<<30
+			d := Plan(s, []string{"a", "a", "b", "b", "c", "c"})
+			d.Raised = message.PreviousFormat
+			if d.Registers.Sites != nil {
+				t.Errorf("%+v: the first directory has sites, unlike the one that its release has computed", s)
+			}
+			if l := WantedLayout(d); len(l.Sites) != s.Nodes {
+				t.Errorf("%+v: the wanted layout is %v, want one with the site of every node", s, l)
+			}
+		}
+	}
+}
+
+// Existing clusters replay their directory's log on top of these owners.
+func TestFirstDirectoryDependsOnTheFormatAtCreation(t *testing.T) {
+	hosts := []string{"a", "a", "a", "b", "c"}
+	for format := message.OldestFormat; format <= message.LatestFormat; format++ {
+		want := "[[0 1 3 4 2] [0 1 3] [1 3 4] [3 4 2] [4 2 0] [2 0 1]]"
+		if format >= 8 {
+			want = "[[0 3 4] [0 3 4] [1 3 4] [3 4 2] [4 1 3] [2 3 4]]"
+		}
+		var owners [][]message.NodeID
+		for _, c := range Plan(message.Settings{Version: format, Nodes: 5, Replicas: 3, Memory: 1 << 30}, hosts).Companies {
+			owners = append(owners, c.OwnerNodes())
+		}
+		if got := fmt.Sprint(owners); got != want {
+			t.Errorf("created in format %d: the owners are %s, want %s", format, got, want)
 		}
 	}
 }

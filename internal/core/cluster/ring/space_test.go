@@ -77,7 +77,6 @@ func TestAutomaticChangesLeaveSpaceForWrites(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		layout := rapid.SampledFrom([]string{"a1 b1 c1", "a1 a1 a1 a1", "a1 a2 a3 a4 a5", "a1 a2 b1 b2 c1 c2", "a1 a2 a3 b1 b2 c1 d1"})
 		b := found(layout.Draw(t, "layout"), rapid.IntRange(3, 5).Draw(t, "replicas"), rapid.Bool().Draw(t, "late"))
-		b.d.Settings.Version = rapid.SampledFrom([]int{message.NeedsFormat - 1, message.LatestFormat}).Draw(t, "format")
 		used := Usage{}
 		fullest := rapid.Uint64Range(0, 100).Draw(t, "fullest")
 		for _, c := range b.d.Companies[1:] {
@@ -115,7 +114,6 @@ func TestAutomaticChangesLeaveSpaceForWrites(t *testing.T) {
 func TestAdvisedMemoryReplacesEverything(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := found("a1 a2 a3 b1 b2 b3 c1 c2 c3", 3, false)
-		b.d.Settings.Version = rapid.SampledFrom([]int{message.NeedsFormat - 1, message.LatestFormat}).Draw(t, "format")
 		used := Usage{}
 		for _, c := range b.d.Companies[1:] {
 			used[c.ID] = c.Capacity * (100 - rapid.Uint64Range(0, 100).Draw(t, "free")) / 100

@@ -99,7 +99,7 @@ func directoryOwners(d *message.Directory) int {
 // replicas, the directory also gets only three in case more would make it depend on one zone or host. For example, four voters
 // in three zones cannot lose the zone that has two. Nodes for which ignore is true do not count.
 func directorySize(d *message.Directory, replicas int, ignore func(message.NodeID) bool) int {
-	if replicas == 3 && d.Format() >= message.ZonesFormat {
+	if replicas == 3 {
 		candidates := slices.DeleteFunc(stayingWithout(d, message.NoNode), ignore)
 		best := Spread(candidates, DirectoryOwners, d.Site)
 		if len(best) > replicas && exposure(d, best[:replicas]) < exposure(d, best) {

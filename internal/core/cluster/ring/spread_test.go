@@ -15,7 +15,7 @@ import (
 // sites, as when nodes get them at a restart.
 func found(layout string, replicas int, late bool) *fakeDirectory {
 	hosts := strings.Fields(layout)
-	s := message.Settings{Version: message.ZonesFormat, Nodes: len(hosts), Replicas: replicas, Memory: 1 << 30}
+	s := message.Settings{Version: message.LatestFormat, Nodes: len(hosts), Replicas: replicas, Memory: 1 << 30}
 	d := Plan(s, nil)
 	for i, host := range hosts {
 		s.Zones, d.Nodes[i].Host, d.Nodes[i].Zone = append(s.Zones, host[:1]), host, host[:1]
@@ -145,11 +145,6 @@ func TestForeignSnapshotPartsAreSpread(t *testing.T) {
 		nodes := SnapshotNodes(d, id)
 		if why := fatalPrefix(d, []message.Company{company(id, nodes)}, 1); why != "" {
 			t.Error(why)
-		}
-		for _, n := range append(nodes, Owners(uint64(id), stayingWithout(d, message.NoNode), 3)...) {
-			if !StoresForeignPart(d, id, n) {
-				t.Errorf("a client would wait for node %s to store part %s", n, id)
-			}
 		}
 	}
 }
