@@ -116,7 +116,7 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 
 		tried := when
 		when = ImpossibleVersion
-		if c.mayTryAgain(ctx, p) {
+		if len(p.match.tags) != 1 { // a single tag stands for one version, to which a resource never returns
 			// Pin the version of each round, so that a retry of a keyed request sends the same sequence of changes as its
 			// first attempt, whatever it reads now.
 			when, err = Pin(ctx, c, "precondition "+strconv.Itoa(round), func() (uint64, error) {
@@ -144,15 +144,4 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 			return applyErr
 		}
 	}
-}
-
-// mayTryAgain reports whether to evaluate the preconditions again after the company has refused the change. That is useless for
-// If-Match with a single tag, which stands for one version, because a resource never returns to an earlier version. A keyed
-// request may try again only if the directory can store the pinned version of each round.
-func (c *Call) mayTryAgain(ctx context.Context, p preconditions) bool {
-	if len(p.match.tags) == 1 {
-		return false
-	}
-	const forRegister = false
-	return c.keyed == nil || c.s.cfg.Heap.CanRemember(ctx, forRegister) == nil // c.keyed is nil without an Idempotency-Key
 }

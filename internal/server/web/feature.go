@@ -40,7 +40,7 @@ type Heap interface {
 	// request only once, however often it is retried.
 	Idempotent(id message.ClientID, a client.Attempt) Heap
 	// CanRemember fails if the cluster cannot deduplicate keyed changes of the directory or, if register is set, keyed writes of
-	// registers. That is the case with an old data format, and with signed registers.
+	// registers. That is the case with signed registers.
 	CanRemember(ctx context.Context, register bool) error
 	// Pin returns the result of lookUp. On a heap from Idempotent, the cluster stores the first result, and every retry gets that
 	// one. label tells the lookups of one request apart.

@@ -101,12 +101,21 @@ func (c *Call) keyedHeap(arguments ...any) (Heap, error) {
 	if err != nil || key == "" {
 		return c.s.cfg.Heap, err
 	}
-	if c.Route.DirectoryKey { // the directory must remember the key, which older data formats cannot do
-		if err := c.checkDirectoryKey(); err != nil {
+	if c.Route.RegisterKey {
+		if err := c.checkRegisterKey(); err != nil {
 			return nil, err
 		}
 	}
 
+	heap, err := c.heapForKey(key, arguments)
+	if err == nil && c.keyed == nil {
+		c.keyed = heap
+	}
+	return heap, err
+}
+
+// heapForKey returns the heap whose client id is a hash of the key, the method, the path and the arguments.
+func (c *Call) heapForKey(key string, arguments []any) (Heap, error) {
 	attempt, err := c.attempt()
 	if err != nil {
 		return nil, err
@@ -117,15 +126,11 @@ func (c *Call) keyedHeap(arguments ...any) (Heap, error) {
 		fmt.Fprintf(h, "%q\n", fmt.Sprint(part))
 	}
 	id := message.ClientID(h.Sum(nil)[:len(message.ClientID{})])
-	heap := c.s.cfg.Heap.Idempotent(id, attempt)
-	if c.keyed == nil {
-		c.keyed = heap
-	}
-	return heap, nil
+	return c.s.cfg.Heap.Idempotent(id, attempt), nil
 }
 
-// checkDirectoryKey refuses a key that this cluster would not remember, because the sender relies on it.
-func (c *Call) checkDirectoryKey() error {
+// checkRegisterKey refuses a key for a register write that this cluster would not remember, because the sender relies on it.
+func (c *Call) checkRegisterKey() error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	return c.s.cfg.Heap.CanRemember(ctx, c.Route.RegisterKey)
@@ -145,9 +150,37 @@ func (c *Call) Conditions() string {
 	return fmt.Sprintf("%q %q", strings.Join(c.R.Header["If-Match"], ", "), strings.Join(c.R.Header["If-None-Match"], ", "))
 }
 
-// FirstFormat returns the data format in which the cluster was created. A handler may choose the arguments of BindKey by it,
-// because all nodes then choose alike: the value never changes, and releases that predate the format cannot join the cluster.
-func (c *Call) FirstFormat() int { return c.s.cfg.FirstFormat }
+// firstConditionsFormat is the first data format whose new clusters have always identified a keyed document request by its
+// conditional headers too.
+const firstConditionsFormat = 8
+
+// ConditionsToBind returns what a document request must add to its other arguments for BindKey, so that requests with different
+// conditional headers do not count as retries of each other. That is normally the result of Conditions.
+//
+// A cluster that was created before firstConditionsFormat has stored its replies under the other arguments alone. A retry must
+// still find them, or it would be applied again. There the first request with these arguments therefore adds nothing. The
+// directory stores its headers, and only a request with other headers adds its own.
+func (d *Decoder) ConditionsToBind(arguments ...any) []any {
+	conditions := d.Conditions()
+	key, err := d.IdempotencyKey()
+	d.Check(err)
+	if !d.Valid() || key == "" || d.s.cfg.FirstFormat >= firstConditionsFormat {
+		return []any{conditions}
+	}
+
+	heap, err := d.heapForKey(key, arguments)
+	if !d.Check(err) {
+		return nil
+	}
+	ctx, cancel := d.Context()
+	defer cancel()
+	own := sha256.Sum256([]byte(conditions))
+	first, err := heap.Pin(ctx, "conditions", func() ([]byte, error) { return own[:], nil })
+	if !d.Check(err) || bytes.Equal(first, own[:]) {
+		return nil
+	}
+	return []any{conditions}
+}
 
 // Pin returns the result of f. In a keyed request, the cluster stores the first result under label, and every retry gets that
 // one.

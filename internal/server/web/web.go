@@ -114,7 +114,7 @@ type Config struct {
 	Audit   *audit.Log                    // receives administrative, destructive and refused requests; may be nil
 	Node    message.NodeID                // the node that this server belongs to
 	Cluster string                        // the cluster's ID; a request that names another is refused
-	// FirstFormat is the data format in which the cluster was created.
+	// FirstFormat is the data format in which the cluster was created. It decides how stored replies are found (ConditionsToBind).
 	FirstFormat int
 	// Allowance, if not nil, returns the time that a slow cluster adds to default timeouts.
 	Allowance func() time.Duration

@@ -87,15 +87,14 @@ func documentRoutes() []web.Route {
 			Handler: web.Listing(web.HandleSimple(listNamespaces)),
 		},
 		{
-			Method:       "PUT",
-			Path:         "/v1/namespaces/{ns}",
-			Name:         "makeNamespace",
-			About:        "create a namespace, or change its pager",
-			Scope:        web.ScopeFull,
-			Role:         message.ReadWrite,
-			Keyed:        true,
-			DirectoryKey: true,
-			RequestName:  "CreateNamespaceRequest",
+			Method:      "PUT",
+			Path:        "/v1/namespaces/{ns}",
+			Name:        "makeNamespace",
+			About:       "create a namespace, or change its pager",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadWrite,
+			Keyed:       true,
+			RequestName: "CreateNamespaceRequest",
 			Body: []input.Field{
 				{
 					Name:    "pager",
@@ -111,20 +110,19 @@ func documentRoutes() []web.Route {
 			Handler: web.Handle(decodeNamespace, makeNamespace),
 		},
 		{
-			Method:       "DELETE",
-			Path:         "/v1/namespaces/{ns}",
-			Name:         "dropNamespace",
-			About:        "delete a namespace and all its documents",
-			Scope:        web.ScopeFull,
-			Role:         message.ReadWrite,
-			Destructive:  true,
-			Keyed:        true,
-			DirectoryKey: true,
-			Status:       http.StatusNoContent,
-			Codes:        []message.Code{message.Missing},
-			Timeout:      web.MaxTimeout,
-			Long:         true,
-			Handler:      web.HandleAction(dropNamespace),
+			Method:      "DELETE",
+			Path:        "/v1/namespaces/{ns}",
+			Name:        "dropNamespace",
+			About:       "delete a namespace and all its documents",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadWrite,
+			Destructive: true,
+			Keyed:       true,
+			Status:      http.StatusNoContent,
+			Codes:       []message.Code{message.Missing},
+			Timeout:     web.MaxTimeout,
+			Long:        true,
+			Handler:     web.HandleAction(dropNamespace),
 		},
 		{
 			Method:    "GET",
@@ -351,15 +349,12 @@ func changeDocument(ctx context.Context, c *web.Call, apply func(ifVersion uint6
 	})
 }
 
-// withConditions returns the arguments that identify a keyed request, with its conditional headers (such as If-Match) added.
-//
-// For compatibility, it does not add them in a cluster that was created by an earlier release. Those releases omit them, and a
-// retry must have the same arguments before and after an upgrade.
-func withConditions(d *web.Decoder, arguments ...any) []any {
-	if d.FirstFormat() < message.DocumentConditionsFormat {
-		return arguments
-	}
-	return append(arguments, d.Conditions())
+// bindWithConditions identifies a keyed request by the arguments and by its conditional headers, such as If-Match. It returns
+// what it has added to the arguments.
+func bindWithConditions(d *web.Decoder, arguments ...any) (conditions []any) {
+	conditions = d.ConditionsToBind(arguments...)
+	d.BindKey(append(arguments, conditions...)...)
+	return conditions
 }
 
 // idGenerator returns a generator of ids. With an Idempotency-Key it is deterministic, so that a retry gets the same ids.
@@ -395,7 +390,7 @@ func decodeDocument(d *web.Decoder) (in documentRequest) {
 		in.newID, err = idGenerator(d.Call, b)
 	}
 	d.Check(err)
-	d.BindKey(withConditions(d, string(b))...)
+	bindWithConditions(d, string(b))
 	return in
 }
 
@@ -435,17 +430,17 @@ func decodeEdit(d *web.Decoder) *client.DocumentEdit {
 	b := d.RawBody()
 	e, err := document.ParseRequest(b)
 	d.Check(err)
+	conditions := bindWithConditions(d, string(b))
 
 	// The document stores an edit's result under the edit's id. For a keyed edit without one, derive an id that a retry gets too.
 	key, err := d.IdempotencyKey()
 	valid := d.Check(err)
 	if valid && key != "" && e.ID == "" {
 		identity := fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b))
-		identity = fmt.Append(identity, withConditions(d)...)
+		identity = fmt.Append(identity, conditions...)
 		sum := sha256.Sum256(identity)
 		e.ID = fmt.Sprintf("%x", sum[:16])
 	}
-	d.BindKey(withConditions(d, string(b))...)
 	return e
 }
 
@@ -462,7 +457,7 @@ func patchDocument(ctx context.Context, c *web.Call, h Heap, e *client.DocumentE
 
 func decodeDrop(d *web.Decoder) web.None {
 	none := web.NoBody(d)
-	d.BindKey(withConditions(d)...)
+	bindWithConditions(d)
 	return none
 }
 

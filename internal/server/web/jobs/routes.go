@@ -62,8 +62,8 @@ type jobList struct {
 
 var jobCodes = []message.Code{message.NoSuchJob}
 
-// jobRoutes returns the routes. Keyed means that a route takes an Idempotency-Key, and DirectoryKey that the directory remembers
-// that key instead of a company. Unkeyed says why a route takes none.
+// jobRoutes returns the routes. Keyed means that a route takes an Idempotency-Key.
+// Unkeyed says why a route takes none.
 func jobRoutes() []web.Route {
 	return []web.Route{
 		{
@@ -108,33 +108,31 @@ func jobRoutes() []web.Route {
 			Handler: web.Handle(decodeRun, runJob),
 		},
 		{
-			Method:       "PUT",
-			Path:         "/v1/jobs/{name}",
-			Name:         "addJob",
-			About:        "add or replace a job; the body is a WebAssembly module",
-			Scope:        web.ScopeFull,
-			Role:         message.ReadWrite,
-			Keyed:        true,
-			DirectoryKey: true,
-			RawBody:      true,
-			MaxBody:      message.MaxJobModule,
-			Status:       http.StatusOK,
-			Timeout:      web.MaxTimeout,
-			Handler:      web.Handle(decodeModule, addJob),
+			Method:  "PUT",
+			Path:    "/v1/jobs/{name}",
+			Name:    "addJob",
+			About:   "add or replace a job; the body is a WebAssembly module",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Keyed:   true,
+			RawBody: true,
+			MaxBody: message.MaxJobModule,
+			Status:  http.StatusOK,
+			Timeout: web.MaxTimeout,
+			Handler: web.Handle(decodeModule, addJob),
 		},
 		{
-			Method:       "DELETE",
-			Path:         "/v1/jobs/{name}",
-			Name:         "dropJob",
-			About:        "remove an uploaded job",
-			Scope:        web.ScopeFull,
-			Role:         message.ReadWrite,
-			Destructive:  true,
-			Keyed:        true,
-			DirectoryKey: true,
-			Status:       http.StatusNoContent,
-			Codes:        jobCodes,
-			Handler:      web.Handle(decodeDropJob, dropJob),
+			Method:      "DELETE",
+			Path:        "/v1/jobs/{name}",
+			Name:        "dropJob",
+			About:       "remove an uploaded job",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadWrite,
+			Destructive: true,
+			Keyed:       true,
+			Status:      http.StatusNoContent,
+			Codes:       jobCodes,
+			Handler:     web.Handle(decodeDropJob, dropJob),
 		},
 	}
 }

@@ -111,8 +111,8 @@ type moveResult struct {
 
 var registerCodes = []message.Code{message.NotWritten}
 
-// registerRoutes returns the routes. Keyed means that a route takes an Idempotency-Key, DirectoryKey that the directory remembers
-// that key instead of a company, and RegisterKey that the key belongs to a register write.
+// registerRoutes returns the routes. Keyed means that a route takes an Idempotency-Key, and RegisterKey that the key belongs
+// to a register write.
 func registerRoutes() []web.Route {
 	return []web.Route{
 		{
@@ -127,16 +127,15 @@ func registerRoutes() []web.Route {
 			Handler: web.Handle(decodeRegister, readRegister),
 		},
 		{
-			Method:       "POST",
-			Path:         "/write",
-			Name:         "writeRegister",
-			About:        "write a register (linearizable)",
-			Scope:        web.ScopeFull,
-			Role:         message.ReadWrite,
-			Keyed:        true,
-			DirectoryKey: true,
-			RegisterKey:  true,
-			MaxBody:      web.MaxEscapedBody,
+			Method:      "POST",
+			Path:        "/write",
+			Name:        "writeRegister",
+			About:       "write a register (linearizable)",
+			Scope:       web.ScopeFull,
+			Role:        message.ReadWrite,
+			Keyed:       true,
+			RegisterKey: true,
+			MaxBody:     web.MaxEscapedBody,
 			Body: []input.Field{
 				{Name: "addr", Kind: input.Word, Required: true, About: "the register's number"},
 				{Name: "value", Kind: input.Text, Example: `"text"`, About: "the value as UTF-8 text, up to 1 MiB"},
@@ -193,15 +192,14 @@ func registerRoutes() []web.Route {
 			Handler: web.HandleSimple(getMembers),
 		},
 		{
-			Method:       "PUT",
-			Path:         "/v1/register-members",
-			Name:         "spreadRegisters",
-			About:        "move all registers to exactly these nodes, and wait until the move is complete",
-			Scope:        web.ScopeFull,
-			Role:         message.Admin,
-			Keyed:        true,
-			DirectoryKey: true,
-			RequestName:  "SetRegisterMembersRequest",
+			Method:      "PUT",
+			Path:        "/v1/register-members",
+			Name:        "spreadRegisters",
+			About:       "move all registers to exactly these nodes, and wait until the move is complete",
+			Scope:       web.ScopeFull,
+			Role:        message.Admin,
+			Keyed:       true,
+			RequestName: "SetRegisterMembersRequest",
 			Body: []input.Field{
 				{Name: "nodes", Kind: input.NodeIDs, Required: true, About: "the nodes that should store the registers"},
 			},

@@ -46,17 +46,16 @@ func removePrefixRoute() web.Route {
 		Name:   "removePrefix",
 		About: "delete the keys that begin with a prefix, which must not be empty. " +
 			"It is not atomic: after a failure, send the request again",
-		Scope:        web.ScopeFull,
-		Role:         message.ReadWrite,
-		Destructive:  true,
-		Keyed:        true,
-		DirectoryKey: true,
-		Body:         []input.Field{{Name: "prefix", Kind: input.Text, Required: true, About: prefixAbout}},
-		Status:       http.StatusOK,
-		Codes:        tableCodes,
-		Timeout:      web.MaxTimeout,
-		Long:         true,
-		Handler:      web.Handle(decodePrefix, removePrefix),
+		Scope:       web.ScopeFull,
+		Role:        message.ReadWrite,
+		Destructive: true,
+		Keyed:       true,
+		Body:        []input.Field{{Name: "prefix", Kind: input.Text, Required: true, About: prefixAbout}},
+		Status:      http.StatusOK,
+		Codes:       tableCodes,
+		Timeout:     web.MaxTimeout,
+		Long:        true,
+		Handler:     web.Handle(decodePrefix, removePrefix),
 	}
 }
 

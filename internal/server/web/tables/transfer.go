@@ -49,10 +49,9 @@ func transferRoutes() []web.Route {
 			Name:   "importTable",
 			About: "import the CSV or JSON Lines in the body into a table or a namespace. " +
 				"Nothing is written unless the whole body is valid",
-			Scope:        web.ScopeFull,
-			Role:         message.ReadWrite,
-			Keyed:        true,
-			DirectoryKey: true,
+			Scope: web.ScopeFull,
+			Role:  message.ReadWrite,
+			Keyed: true,
 			Query: []web.Param{
 				{Name: "create", About: "true creates a missing table, with types that fit the body"},
 				{Name: "key", About: "the columns that hold the key, separated by commas, or @row for row numbers"},
