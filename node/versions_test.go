@@ -14,7 +14,7 @@ import (
 // A new live namespace starts above the revisions of a dropped one in every company, even if its cache is already open.
 func TestNewLiveNamespaceHasGreaterRevisions(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		heap := testcluster.New(t, 1, testcluster.Format(message.VersionFloorFormat), testcluster.Companies(2)).Heap()
+		heap := testcluster.New(t, 1, testcluster.Companies(2)).Heap()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		fill := func(ns string, documents int, floor uint64) {

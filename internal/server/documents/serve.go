@@ -101,7 +101,6 @@ func (c *cache) serveChange(q *request) bool {
 	}
 
 	// Work out the step: the reply, and the change to the document. It has no effect until Accept below.
-	c.set.LogAnswers = c.s.host.Directory().Format() >= message.DedupFormat // older formats cannot store replies with a write-back
 	var step live.Step
 	if repeated {
 		step = c.set.Repeat(q.m, x, firstOutcome)

@@ -46,8 +46,8 @@ type plan struct {
 	file     backupFile   // the newest file in schedule.To
 	restore  attempts     // of finishRestore
 
-	finishedFence uint64    // identifies the restore (Directory.Fence) for which finishRestore has last succeeded
-	verifyAt      time.Time // verifyBeforeRetention does nothing before this time
+	notesChecked bool      // finishRestore has succeeded, so no restore of an old data format is unfinished
+	verifyAt     time.Time // verifyBeforeRetention does nothing before this time
 }
 
 // follow updates the plan from a directory. A failure is cleared when the schedule changes, or when any node takes a snapshot.
@@ -101,15 +101,19 @@ func (s *Service) runSchedule() {
 	s.startBackup()
 
 	// A restore writes the snapshot's registers last. If its client dies before that, the directory's leader writes them
-	// instead. The directory records such a restore in Restoring. Older data formats lack that field and keep a note in a
-	// register, so there the leader looks once after each restore, which it detects by a change of the Fence. Signed registers
-	// are excluded, because a second writer could overwrite newer values.
-	oldFormatUnchecked := d.Format() < message.RestoringFormat && s.plan.finishedFence != d.Fence()
-	mayBeUnfinished := d.Restoring != nil || oldFormatUnchecked
+	// instead. The directory records such a restore in Restoring. A restore from before firstRestoringFormat has left a note in a
+	// register instead, so in a cluster of that age the leader also looks once after it has started. Signed registers are
+	// excluded, because a second writer could overwrite newer values.
+	mayHaveNote := d.Settings.Version < firstRestoringFormat && !s.plan.notesChecked
+	mayBeUnfinished := d.Restoring != nil || mayHaveNote
 	if leads && mayBeUnfinished && !d.Settings.Signed && s.plan.restore.ready() {
 		s.plan.restore.running = s.host.Go(func() { s.finishRestore(d) })
 	}
 }
+
+// firstRestoringFormat is the first data format whose directory records an unfinished restore. A cluster that has crashed during
+// a restore in an older format is raised before that restore can be finished.
+const firstRestoringFormat = 8
 
 // finishRestore writes the registers of an unfinished restore, if there is one. It does not wait to see whether the client has
 // died. Writing the registers twice is harmless, whereas a delay would overwrite more of what applications have written since.
@@ -128,7 +132,7 @@ func (s *Service) finishRestore(d *message.Directory) {
 		return
 	}
 	s.plan.restore = attempts{}
-	s.plan.finishedFence = d.Fence()
+	s.plan.notesChecked = true
 }
 
 // startSnapshot takes a snapshot if one is due and this node leads the directory. Without a majority there is no leader to

@@ -80,8 +80,7 @@ type requestID struct {
 	seq    uint64
 }
 
-// recent holds the newest answers that cannot go to the log, either because the cluster's data format does not allow it or
-// because their document already has maxUnlogged bytes of them.
+// recent holds the newest answers that cannot go to the log, because their document already has maxUnlogged bytes of them.
 type recent struct {
 	byID  map[requestID]company.LiveAnswer
 	order []requestID // the oldest first
@@ -116,7 +115,7 @@ func (s *Set) remember(d *doc, m, reply *message.Message) {
 	}
 	switch {
 	case m.Client == (message.ClientID{}): // a request without a client cannot be recognized again
-	case s.LogAnswers && d.answers.bytes < maxUnlogged:
+	case d.answers.bytes < maxUnlogged:
 		d.answers.add(a)
 		s.enqueue(d) // the answer needs a write-back even if the document has not changed
 	default:

@@ -29,7 +29,6 @@ func TestAnswersSurviveWithTheirChanges(t *testing.T) {
 				m := message.New(message.CHANGE)
 				m.Seq, m.Low, m.Data = 1, 1, message.AppendItem(nil, &x)
 				copy(m.Client[:], id)
-				b.set.LogAnswers = true
 				step := b.set.Plan(m, []message.Item{x}, 0, nil)
 				if step.MustWait {
 					t.Skip("it waits for a write-back")

@@ -41,8 +41,6 @@ type Set struct {
 	sending uint64 // of the values in flight, which may be older than the current ones
 
 	recent recent // the replies that cannot go to the log
-	// LogAnswers is set if the cluster's format lets rows carry replies. Otherwise, replies are lost with the Set.
-	LogAnswers bool
 }
 
 // doc is a cached document, or a record of its absence.

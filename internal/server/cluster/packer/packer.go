@@ -93,7 +93,7 @@ func (s *Service) applied(id message.CompanyID, a *company.Applied) {
 		return
 	}
 	service.View(r, func(c *company.Company) {
-		largest := c.StatusIn(d.Format()).LargestFree
+		largest := c.Status().LargestFree
 		s.companies[id].free.Store(max(1, largest)) // a client takes 0 to mean that there is no hint
 	})
 }

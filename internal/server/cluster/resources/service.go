@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
@@ -101,26 +100,16 @@ func (s *Service) tick() {
 		Incarnation: recorded.Incarnation,
 		Boot:        recorded.Boot,
 		Memory:      cmp.Or(s.cfg.Memory, d.Memory(recorded.ID)),
-	}
-	unsupported := directory.CanChangeResources(d) // an error if the cluster's data format cannot record a change
-	want.DiskFull = unsupported == nil && s.diskFull(recorded.DiskFull)
-	// Normally the request that records a node's start (BOOT) has the zone. But it could not record one if the node started
-	// before the `upgrade` to a format with zones.
-	if d.Format() >= message.ZonesFormat {
-		want.Zone = cmp.Or(s.cfg.Zone, recorded.Zone)
+		Zone:        cmp.Or(s.cfg.Zone, recorded.Zone),
+		DiskFull:    s.diskFull(recorded.DiskFull),
 	}
 
 	upToDate := want.Memory == d.Memory(want.ID) && want.Zone == recorded.Zone && want.DiskFull == recorded.DiskFull
 	switch {
-	case upToDate:
-		if slices.ContainsFunc(d.Companies, s.needsLess) { // the companies' shares of the memory may be outdated
-			s.reporting.Start(s.host.Go, s.updateNeeds)
-		}
-	case unsupported != nil: // only the memory can differ then
-		s.cfg.Fail(message.Errorf(message.InvalidArgument, "node %s has --memory %s, which cannot be changed in data format %d; start it with that size, run `upgrade`, and then change it",
-			want.ID, message.FormatSize(d.Memory(want.ID)), d.Format()))
-	default:
+	case !upToDate:
 		s.reporting.Start(s.host.Go, func() { s.report(d, want) })
+	case slices.ContainsFunc(d.Companies, s.needsLess): // the companies' shares of the memory may be outdated
+		s.reporting.Start(s.host.Go, s.updateNeeds)
 	}
 }
 

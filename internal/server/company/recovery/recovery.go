@@ -102,7 +102,7 @@ func (s *Service) InCurrentGeneration(r *owner.Replica) bool {
 // RejectReusedGeneration keeps a restore from issuing versions a second time. It returns true if it has refused m.
 //
 // Versions contain the generation that issued them. Normally a restore starts a generation above all that the company's versions
-// contain. But if an older client or format has restored another cluster's snapshot, the company can have versions of a
+// contain. But if a release before data format 8 has restored another cluster's snapshot, the company can have versions of a
 // generation that this cluster has yet to start.
 //
 // A restore begins by freezing each company's writes. If m is that freeze, and r has versions of the generation that the restore
@@ -131,12 +131,8 @@ func (s *Service) RejectReusedGeneration(r *owner.Replica, m *message.Message, r
 			return nil, err
 		}
 
-		d, err := s.host.FreshDirectory(ctx)
-		if err != nil {
+		if _, err := s.host.FreshDirectory(ctx); err != nil { // for the next attempt
 			return nil, err
-		}
-		if d.Format() < message.MinGenerationFormat { // the directory of an older format cannot skip a generation
-			return nil, message.Errorf(message.Unsupported, "company %s has versions from another cluster's backup, so in data format %d a restore would issue lock tokens and versions a second time; nothing was changed; run `upgrade`, then restore again", r.ID, d.Format())
 		}
 		return nil, message.Errorf(message.Stale, "company %s has already issued versions of generation %d; nothing was changed; try again", r.ID, used)
 	})

@@ -258,23 +258,7 @@ func (s *Lessor) submit(r *owner.Replica, m *message.Message, reply func(*messag
 		r.Read(m, reply)
 		return
 	}
-	if denied := s.checkAccessBeforeLogging(r, m); denied != nil {
-		reply(denied.Answer(m))
-		return
-	}
 	r.Do(m, reply)
-}
-
-// checkAccessBeforeLogging exists for older data formats. It refuses a request for memory that its caller may not access, in a
-// cluster whose log entries do not record their callers. In newer formats, the company checks access when it applies the entry,
-// which also covers memory that is created in the meantime.
-func (s *Lessor) checkAccessBeforeLogging(r *owner.Replica, m *message.Message) (denied *company.Result) {
-	format := s.host.Directory().Format()
-	if format < message.ScratchFormat || format >= message.CallerFormat || !r.Leads() {
-		return nil
-	}
-	service.View(r, func(c *company.Company) { denied = c.CheckAccess(m) })
-	return denied
 }
 
 // queueBehindWaiters queues a LEASE that would overtake requests waiting for its pages, and reports whether it did.

@@ -70,9 +70,6 @@ func (g *programConn) newArena(
 	sparse := flags&ctlsock.Sparse != 0
 
 	d, err := h.Directory(ctx)
-	if err == nil {
-		err = needsFiles(ctx, h, d)
-	}
 	if err != nil {
 		return a, err
 	}
@@ -115,13 +112,8 @@ func (g *programConn) newArena(
 	}
 	a.Args[4] = maxSize
 	a.Args[5] = uint64(len(companies))
-	// The data says what the cluster supports. Before these formats, a leader may run an older version of dmalloc, which ignores
-	// the owner and the span.
-	if protect && d.Format() >= message.CallerFormat {
-		a.Data = append(a.Data, ctlsock.HasProtection)
-	}
-	if protect && d.Format() >= message.SparseFormat {
-		a.Data = append(a.Data, ctlsock.HasSparse)
+	if protect { // a library of the previous release relies on these confirmations
+		a.Data = append(a.Data, ctlsock.HasProtection, ctlsock.HasSparse)
 	}
 	return a, err
 }

@@ -110,7 +110,10 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 			// keep waiting. Otherwise the new holder could not read the data that it has to repair.
 			m.do(func() {
 				absent := slices.ContainsFunc(m.view.Absent(), func(x message.Mapper) bool { return x.Node == node })
-				blocked = absent && m.acceptLoss()
+				if absent {
+					m.acceptLoss()
+					blocked = true
+				}
 			})
 		}
 	}
@@ -139,7 +142,7 @@ func (r request) ask(node message.NodeID, what int, owner uint64) (yes bool, err
 		}
 	})
 	if message.CodeOf(err) == message.Timeout {
-		err = message.Errorf(message.Timeout, "node %s has no answer from a node that uses the memory at %s, which is unreachable or runs an older dmalloc; run `status` in the shell to see why", m.w.self.Node, m.Address)
+		err = message.Errorf(message.Timeout, "node %s has no answer from a node that uses the memory at %s, which is unreachable; run `status` in the shell to see why", m.w.self.Node, m.Address)
 	}
 	return err != nil || q.yes, err
 }
@@ -243,25 +246,21 @@ func (w *worker) Waiting(q *ctlsock.Message) {
 }
 
 // acceptLoss starts to accept the loss of absent members' pages, which replaces them with older versions. It is called for a
-// thread that needs a robust mutex. It returns false if the cluster's data format cannot record the acceptance, because programs
-// would then get older data without EOWNERDEAD.
-func (m *memory) acceptLoss() bool {
-	if d := m.w.cluster.dir.Load(); d == nil || d.Format() < message.AcceptedFormat {
-		return false
+// thread that needs a robust mutex.
+func (m *memory) acceptLoss() {
+	if m.accepting || m.fencing {
+		return
 	}
 
-	if !m.accepting && !m.fencing {
-		m.accepting = true
-		q := m.message(message.MAP, message.MapAccept, []byte("{}")) // an empty MapStep
-		go func() {                                                  // m.accepting limits these goroutines to one
-			ctx, cancel := context.WithTimeout(m.ctx, usableLease)
-			defer cancel()
-			_, _ = m.w.cluster.callLeader(ctx, q) // the waiting thread tries again
-			wait.Sleep(ctx, tickInterval)
-			m.do(func() { m.accepting = false })
-		}()
-	}
-	return true
+	m.accepting = true                                           // limits the goroutines below to one
+	q := m.message(message.MAP, message.MapAccept, []byte("{}")) // an empty MapStep
+	go func() {
+		ctx, cancel := context.WithTimeout(m.ctx, usableLease)
+		defer cancel()
+		_, _ = m.w.cluster.callLeader(ctx, q) // the waiting thread tries again
+		wait.Sleep(ctx, tickInterval)
+		m.do(func() { m.accepting = false })
+	}()
 }
 
 // recovers reports whether a fault on a lost page should keep waiting instead of raising SIGBUS. It should if the loss is being
@@ -275,7 +274,11 @@ func (m *memory) recovers(c *claim, page int) bool {
 	if m.accepting {
 		return true
 	}
-	return m.w.board.Locking(c.Pid, start) && m.acceptLoss()
+	if !m.w.board.Locking(c.Pid, start) {
+		return false
+	}
+	m.acceptLoss()
+	return true
 }
 
 // noteAccepted is called with the mapping of each new epoch. If a loss of pages has been accepted since the last one, it tells

@@ -89,9 +89,6 @@ func (r request) change(c message.FileChange) error {
 	ctx, cancel := context.WithTimeout(m.ctx, changeTimeout)
 	defer cancel()
 	h, err := r.w.cluster.client(ctx)
-	if err == nil {
-		err = needsFiles(ctx, h, r.w.cluster.dir.Load()) // fails if the cluster's data format is too old
-	}
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/command/byname"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
@@ -38,18 +37,6 @@ const surveyTimeout = 500 * time.Millisecond
 // to create the same name wait for it. Otherwise each would allocate an object, and the losers' objects would take up space
 // until they are freed.
 var creating sync.Map
-
-// needsFiles returns an error if the cluster's data format cannot store a message.File.
-func needsFiles(ctx context.Context, h *client.Heap, cached *message.Directory) error {
-	if cached != nil && directory.CanStoreFiles(cached) == nil {
-		return nil
-	}
-	d, err := h.Decided(ctx) // a single node may not have applied an upgrade yet
-	if err != nil {
-		return err
-	}
-	return directory.CanStoreFiles(d)
-}
 
 // openFile answers OpenFile. It starts again if another program creates or removes the name at the same time.
 func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Message) (ctlsock.Message, error) {
@@ -128,10 +115,6 @@ func attributesAt(ctx context.Context, h *client.Heap, at message.Addr) (message
 func (g *programConn) createFile(
 	ctx context.Context, h *client.Heap, name string, q *ctlsock.Message,
 ) (a ctlsock.Message, f message.File, err error) {
-	if err := needsFiles(ctx, h, g.w.cluster.dir.Load()); err != nil {
-		return a, f, err
-	}
-
 	mode := uint32(q.Args[0])
 	uid, gid := uint32(q.Args[1]), uint32(q.Args[2])
 	flags, requestID := q.Args[3], q.Args[4]

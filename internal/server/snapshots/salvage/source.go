@@ -163,11 +163,14 @@ func (s *salvager) loadDirectory() error {
 	})
 
 	s.companies = []*source{src}
-	if s.directory.Format() >= message.RecordedFormat { // older formats are not recorded in a snapshot
+	if s.directory.Format() >= firstRecordedFormat {
 		s.format = s.directory.Format()
 	}
 	return err
 }
+
+// firstRecordedFormat is the first data format that log entries and snapshots record. Those of older formats have 0 in its place.
+const firstRecordedFormat = 6
 
 // candidates returns the replicas from which a company may come.
 func (s *salvager) candidates(id message.CompanyID) []replica {
