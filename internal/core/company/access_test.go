@@ -16,7 +16,7 @@ func newProtectedTest(t *testing.T) *fileTest {
 	f := &fileTest{mappingTest: mappingTest{driver: &driver{Company: New(Config{ID: 1, Capacity: 16 << 20})}, t: t}}
 	create := createFile(f.Company)
 	create.Data = message.JSON(message.MapStep{File: &message.FileChange{Reserve: 1 << 20, UID: new(uint32(jobOwner))}})
-	f.at = f.doIn(message.CallerFormat, create).Address
+	f.at = f.doIn(9, create).Address
 	f.wantFor(message.AdminCaller, f.step(message.MapJoin, jobMember), message.Done)
 	f.wantFor(message.AdminCaller, f.resizing(16*message.PageSize), message.Done)
 	return f
@@ -26,7 +26,7 @@ func newProtectedTest(t *testing.T) *fileTest {
 func (f *fileTest) codeFor(caller message.Caller, m *message.Message) message.Code {
 	m.Caller = caller
 	if m.Op.Logged() {
-		return f.doIn(message.CallerFormat, m).Code
+		return f.doIn(9, m).Code
 	}
 	return f.Read(m).Status
 }
@@ -111,7 +111,7 @@ func TestOtherMemoryAdmitsEveryCaller(t *testing.T) {
 	f.wantFor(message.AnyCaller, read(beside, 1), message.Done)
 	f.wantFor(message.AnyCaller, createFile(f.Company), message.Done)
 
-	job := newScratchTest(t, message.CallerFormat)
+	job := newScratchTest(t, 9)
 	job.wantFor(message.AnyCaller, read(job.at, 1), message.Done)
 
 	shm := newFileTest(t)
@@ -122,7 +122,7 @@ func TestOtherMemoryAdmitsEveryCaller(t *testing.T) {
 // Such an entry has no caller, and owners that run an older program apply it.
 func TestEntriesOfOlderFormatsIgnoreProtection(t *testing.T) {
 	f := newProtectedTest(t)
-	if r := f.doIn(message.CallerFormat-1, write(f.at, []byte("x"))); r.Code != message.Done {
-		t.Errorf("WRITE in format %d = %s, want Done", message.CallerFormat-1, r.Code)
+	if r := f.doIn(8, write(f.at, []byte("x"))); r.Code != message.Done {
+		t.Errorf("WRITE in format 8 = %s, want Done", r.Code)
 	}
 }

@@ -73,8 +73,8 @@ func (r *Result) AnswerTo(a, m *message.Message) {
 	}
 }
 
-// refuse returns a refusal. Unless its code is transient, the text is stored for deduplication, so it is replicated state and must
-// never change. Package refusal rewords it for display.
+// refuse returns a refusal. Unless its code is transient, the text is stored for deduplication. A text that an entry of format 9
+// or older can produce must never change. Package refusal says why, and rewords it for display.
 func refuse(code message.Code, format string, args ...any) Result {
 	return Result{Code: code, Text: fmt.Sprintf(format, args...)}
 }
@@ -231,6 +231,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	c.clock += min(b.Elapsed, maxElapsed)
 	rules := rulesOf(b.Format)
 	c.clients.keepsHistory = c.clients.keepsHistory || rules.retryHistory
+	c.clients.localTexts = c.clients.localTexts || rules.localTexts
 	c.clients.byClient = rules.clientTombstones
 	weight := max(b.Weight, 1)
 	c.clients.setWeight(weight)
@@ -251,6 +252,10 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 		c.applyOnce(e, m, &a.Results[i])
 	}
 }
+
+// refusedBeforeSnapshot replaces the text of a stored refusal that came from a heap snapshot, which omits it (COMPANY7).
+const refusedBeforeSnapshot = "the first attempt of this request was refused, and the heap has since been restored from a snapshot, " +
+	"which does not keep the reason; to try again, send the request with a new idempotency key"
 
 // applyOnce applies m unless it is a duplicate (COMPANY6). Messages without a client ID are not deduplicated. The result is written
 // directly to r because it is too large to copy from call to call.
@@ -274,6 +279,9 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 	// A retry gets the reply that the first attempt stored.
 	if i, ok := w.replies.find(m.Seq); ok && !plantedTwice { // plantedTwice is an injected bug
 		*r = w.replies.stored()[i].result(c.cfg.ID)
+		if r.Code != message.Done && r.Text == "" {
+			r.Text = refusedBeforeSnapshot
+		}
 		c.restoreReport(m, r) // only for an edit of a document, whose report is not stored
 		return
 	}

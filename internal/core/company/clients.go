@@ -59,6 +59,9 @@ type clients struct {
 	lru        *list.List                         // least recently used first
 	replyCount int                                // over all clients
 
+	// localTexts is set once an entry with rules.localTexts was applied. Raft snapshots record it in their version.
+	localTexts bool
+
 	// ApplyTo sets keepsHistory, byClient and weight from each entry.
 	weight       int         // multiplies the limits (PACKING4)
 	keepsHistory bool        // an entry with rules.retryHistory was applied, so evictions are recorded

@@ -75,7 +75,7 @@
 //  5. applyItems (change.go) calls setKey (table.go), which issues the next version. setKeyAs writes the value to Company.pages,
 //     updates the index of keys, and reports a KeyChange in Applied. The Result returns the version to the client.
 //
-// A refusal is a Result too. Its text is stored, so it must never change; internal/core/refusal rewords it for display.
+// A refusal is a Result too. Its text is stored for retries; internal/core/refusal says which texts must never change.
 //
 // # States of an extent
 //
@@ -100,6 +100,8 @@
 //	RUN1  A block preallocated for a node is allocated, but has no owner until it is open (docs/design/preallocation.md has RUN1 to
 //	    RUN8).
 //	COMPANY6  A client's stored replies are numbered within [low, low+MaxWindow). A request with a stored reply changes nothing.
+//	COMPANY7  From the first entry of format 10 on, the texts of stored refusals are local: owners may word them differently.
+//	    Raft snapshots keep them for retries. Checksums and heap snapshots omit them, and no result depends on them.
 //
 // Other files state the invariants of transactions (change.go), named allocations (tag.go), the memory of keys and full companies
 // (keyspace.go), and keys with a deadline (expiry.go). Verify (verify.go) checks them all.

@@ -21,7 +21,7 @@ func createFile(c *Company) *message.Message {
 
 func newFileTest(t *testing.T) *fileTest {
 	f := &fileTest{mappingTest: mappingTest{driver: &driver{Company: New(Config{ID: 1, Capacity: 16 << 20})}, t: t}}
-	f.at = f.doIn(message.FilesFormat, createFile(f.Company)).Address
+	f.at = f.doIn(6, createFile(f.Company)).Address
 	f.want(f.step(message.MapJoin, borrower), message.Done)
 	return f
 }
@@ -34,7 +34,7 @@ func (f *fileTest) resizing(size uint64) *message.Message {
 // check applies a request in the format of Files, and compares the result and the size of the File.
 func (f *fileTest) check(m *message.Message, code message.Code, size uint64) {
 	f.t.Helper()
-	if r := f.doIn(message.FilesFormat, m); r.Code != code || f.Mapping(f.at).Attributes().Size != size {
+	if r := f.doIn(6, m); r.Code != code || f.Mapping(f.at).Attributes().Size != size {
 		f.t.Fatalf("got %s %q and size %d, want %s and size %d", r.Code, r.Text, f.Mapping(f.at).Attributes().Size, code, size)
 	}
 	f.want(msg(message.TABLE, nil), message.Done) // verifies the state and its snapshot
@@ -102,7 +102,7 @@ func TestFilesKeepTheirHeadroom(t *testing.T) {
 	}
 
 	f = &fileTest{mappingTest: mappingTest{driver: &driver{Company: New(Config{ID: 1, Base: f.cfg.Base, Limit: f.cfg.Base + 1<<20, Capacity: 1 << 20})}, t: t}}
-	f.at = f.doIn(message.FilesFormat, createFile(f.Company)).Address
+	f.at = f.doIn(6, createFile(f.Company)).Address
 	f.want(malloc(200<<10), message.Done)
 	f.check(f.resizing(600<<10), message.Done, 600<<10)
 	f.check(f.resizing(750<<10), message.OutOfMemory, 600<<10)

@@ -97,7 +97,7 @@ func (s *Snapshot) writeStateChunks(sink image.Sink, cache *ChunkCache, root *Sn
 
 // forHeapSnapshot returns a copy of s without the state that a heap snapshot omits.
 func (s *Snapshot) forHeapSnapshot() *Snapshot {
-	p := *s
+	p := s.replicated()
 	p.index = 0
 	p.leader = leaderInfo{node: message.NoNode}
 	p.leases = leases.New()
@@ -110,7 +110,7 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	p.settled = ordered.New(settledLess)
 	p.lastRun = 0
 	if s.runs.Len() == 0 {
-		return &p
+		return p
 	}
 
 	// The copy has no runs (run.go), so their unclaimed blocks, x.blocks[x.next:], must be resolved. Those before x.end are open: a
@@ -129,7 +129,7 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 		}
 		return true
 	})
-	return &p
+	return p
 }
 
 // omitScratch removes the heaps of jobs (scratch mappings). Their pages are saved only on request, so the company's copy is

@@ -17,7 +17,7 @@ type reloading struct {
 }
 
 func (c *reloading) apply(elapsed uint64, all ...*message.Message) []Result {
-	return c.Apply(c.index+1, &message.Batch{Format: message.AttemptFormat, Elapsed: elapsed, Messages: all}).Results
+	return c.Apply(c.index+1, &message.Batch{Format: 7, Elapsed: elapsed, Messages: all}).Results
 }
 
 // reload replaces the company with one that is loaded from its snapshot.

@@ -15,8 +15,8 @@ import (
 // The largest transaction passes through a log entry, and through a snapshot while it is prepared.
 func TestLargestTransaction(t *testing.T) {
 	slow.Skip(t)
-	testLargestTransaction(t, message.LargeTransactionsFormat, 1)
-	testLargestTransaction(t, message.HostPackingFormat, message.MaxWeight)
+	testLargestTransaction(t, 8, 1)
+	testLargestTransaction(t, 9, message.MaxWeight)
 }
 
 func testLargestTransaction(t *testing.T, format, weight int) {
@@ -52,7 +52,7 @@ func TestLargeRenameInAFullCompany(t *testing.T) {
 		rename = append(rename, dropValue(fmt.Sprint("old", i)), setValue(fmt.Sprint("new", i), message.PageSize+1))
 	}
 	d.fillUp()
-	if r := d.doIn(message.LargeTransactionsFormat, changeOf(rename...)); r.Code != message.Done {
+	if r := d.doIn(8, changeOf(rename...)); r.Code != message.Done {
 		t.Fatal(r.Text)
 	}
 	d.reload(t)
@@ -62,7 +62,7 @@ func TestWorkOfThreeCompaniesFitsInOne(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 8 << 20})}
 	check := message.Item{Kind: message.CheckBytes, Address: d.do(malloc(1 << 20)).Address, Size: 1 << 20, Data: make([]byte, sha256.Size)}
 	m := changeOf(slices.Repeat([]message.Item{check}, 192)...) // once it is admitted, its first check fails
-	for format, want := range map[int]message.Code{message.BudgetFormat: message.InvalidArgument, message.LargeTransactionsFormat: message.Conflict} {
+	for format, want := range map[int]message.Code{6: message.InvalidArgument, 8: message.Conflict} {
 		if r := d.doIn(format, m); r.Code != want {
 			t.Errorf("format %d: %s", format, r.Text)
 		}
@@ -88,7 +88,7 @@ func TestLargeBlockHasOneLock(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 2 * size})}
 	large, other := d.do(malloc(size)).Address, d.do(malloc(8)).Address
 	m := prepareOf(1, message.Item{Kind: message.FreeBlock, Address: large, Size: size})
-	if r := d.doIn(message.LargeTransactionsFormat, m); r.Code != message.Done || d.pageLocks.Len() != 1 {
+	if r := d.doIn(8, m); r.Code != message.Done || d.pageLocks.Len() != 1 {
 		t.Fatalf("%d locks: %s", d.pageLocks.Len(), r.Text)
 	}
 	d.reload(t)
@@ -97,7 +97,7 @@ func TestLargeBlockHasOneLock(t *testing.T) {
 			t.Errorf("at %s, a write gets %s and a read %s, want %s", at, w.Code, r.Status, want)
 		}
 	}
-	if r := d.doIn(message.LargeTransactionsFormat, txnOp(message.COMMITPREPARED, m.Txn)); r.Code != message.Done || d.pageLocks.Len() != 0 {
+	if r := d.doIn(8, txnOp(message.COMMITPREPARED, m.Txn)); r.Code != message.Done || d.pageLocks.Len() != 0 {
 		t.Fatalf("%d locks after the commit: %s", d.pageLocks.Len(), r.Text)
 	}
 }

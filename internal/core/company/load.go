@@ -78,6 +78,7 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	if version > beforeHistory {
 		c.loadHistory(r)
 	}
+	c.clients.localTexts = version > beforeLocalTexts
 
 	c.loadPages(r)
 	if err := r.end(); err != nil {

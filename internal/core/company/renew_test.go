@@ -22,7 +22,7 @@ func withDocuments(n int) *Company {
 func renewNamespace(c *Company, index uint64, id string) *Applied {
 	m := message.New(message.PAGEOUT)
 	m.Data = message.AppendFeedRow(nil, &message.FeedRow{Key: []byte(id)})
-	a := c.Apply(index, &message.Batch{Format: message.AttemptFormat, Messages: []*message.Message{m}})
+	a := c.Apply(index, &message.Batch{Format: 7, Messages: []*message.Message{m}})
 	return &a
 }
 

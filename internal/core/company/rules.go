@@ -56,6 +56,7 @@ type rules struct {
 	// Format 8.
 
 	// clientTombstones: an evicted client that has stated no Attempt leaves a tombstone for its ID (EVICTED6). Before, it left none.
+	// Current clients need it too: a heap snapshot omits the Attempts, so all clients of a restored company are such clients.
 	clientTombstones bool
 	// lostPrepares: a recovered company refuses the retry of a keyed PREPARE or allocation that it may have lost. Before, it
 	// applied the retry.
@@ -91,6 +92,12 @@ type rules struct {
 	accessOnApply bool
 	// weightedParts: the limit of largeParts is message.MaxPartBytes instead.
 	weightedParts bool
+
+	// Format 10.
+
+	// localTexts: from this entry on, whatever the format of later ones, checksums and heap snapshots omit the texts of stored
+	// refusals (COMPANY7). Before, they included them, so all owners had to word a refusal alike.
+	localTexts bool
 }
 
 // rulesByFormat is computed once, so that an entry only needs a pointer to its rules.
@@ -133,6 +140,8 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			sparseMappings: format >= 9,
 			accessOnApply:  format >= 9,
 			weightedParts:  format >= 9,
+
+			localTexts: format >= 10,
 		}
 	}
 	return all

@@ -28,15 +28,15 @@ func (f *fileTest) savingAt(offset message.Addr, text string) *message.Message {
 }
 
 func TestScratchNeedsItsFormatAndNewMembers(t *testing.T) {
-	if old := newScratchTest(t, message.ScratchFormat-1); old.Mapping(old.at).Scratch() {
+	if old := newScratchTest(t, 7); old.Mapping(old.at).Scratch() {
 		t.Error("an entry of an older format has created a scratch mapping")
 	}
-	f := newScratchTest(t, message.ScratchFormat)
+	f := newScratchTest(t, 8)
 	f.want(f.step(message.MapJoin, message.MapStep{Member: message.Mapper{Node: 2}}), message.Unsupported)
 }
 
 func TestScratchGrowsWithoutRecalls(t *testing.T) {
-	f := newScratchTest(t, message.ScratchFormat)
+	f := newScratchTest(t, 8)
 	f.want(read(f.at+8192, 1), message.Leased)
 	f.want(f.savingAt(8192, "saved"), message.Done)
 	f.check(f.resizing(8<<20), message.Done, 8<<20)
@@ -54,7 +54,7 @@ func TestScratchGrowsWithoutRecalls(t *testing.T) {
 
 // HOLD1: a job continues during a heap snapshot, which has neither its heap nor the pages that somebody has asked for.
 func TestHeapSnapshotOmitsScratch(t *testing.T) {
-	f, store := newScratchTest(t, message.ScratchFormat), image.NewMemStore()
+	f, store := newScratchTest(t, 8), image.NewMemStore()
 	kept := f.do(malloc(100)).Address
 	f.want(write(kept, []byte("kept")), message.Done)
 	f.want(snap(message.SnapHold, 7, 1000), message.Done)
@@ -80,7 +80,7 @@ func TestHeapSnapshotOmitsScratch(t *testing.T) {
 
 // The leader decides to discard a heap in one epoch. A program that has opened it since has started another.
 func TestScratchIsDiscardedOnlyInItsEpoch(t *testing.T) {
-	f := newScratchTest(t, message.ScratchFormat)
+	f := newScratchTest(t, 8)
 	late := f.step(message.MapClose, jobMember)
 	f.want(f.step(message.MapJoin, message.MapStep{Member: message.Mapper{Node: 2}, Scratch: true}), message.Done)
 	f.want(late, message.Fenced)

@@ -17,14 +17,15 @@ const magic = "dmalloc company\n"
 // and adds what its comment says. Its name gives the next feature, the first that it lacks. So version > beforeRuns means that the
 // encoding has the section for runs. A company writes the lowest version that can represent its state (Snapshot.version).
 const (
-	snapshotVersion = 8 // adds the state of data format 7: the traces of evicted replies, and the gaps of live documents
-	beforeHistory   = 7 // adds the state of data format 6: tags, and deadlines of keys
-	beforeTags      = 6 // adds mappings
-	beforeMaps      = 5 // adds tables, receipts, prepared transactions and decisions
-	beforeChanges   = 4 // adds the freeze, and the acks settings of single allocations (custom acks)
-	beforeFreezes   = 3 // adds runs
-	beforeRuns      = 2 // adds leases
-	beforeLeases    = 1 // the first version, which is read but no longer written
+	snapshotVersion  = 9 // adds no section, and says that the texts of refusals are local (COMPANY7)
+	beforeLocalTexts = 8 // adds the state of data format 7: the traces of evicted replies, and the gaps of live documents
+	beforeHistory    = 7 // adds the state of data format 6: tags, and deadlines of keys
+	beforeTags       = 6 // adds mappings
+	beforeMaps       = 5 // adds tables, receipts, prepared transactions and decisions
+	beforeChanges    = 4 // adds the freeze, and the acks settings of single allocations (custom acks)
+	beforeFreezes    = 3 // adds runs
+	beforeRuns       = 2 // adds leases
+	beforeLeases     = 1 // the first version, which is read but no longer written
 )
 
 // Snapshot is the state of a company at one instant. A field without a comment is a copy of the Company's field of that name.
@@ -55,6 +56,8 @@ type Snapshot struct {
 	pages      *pagestore.Snapshot
 	evicted    *evicted.Set // the traces of evicted replies (clients.go); nil before format 7
 	live       liveLog
+	localTexts bool // the texts of stored refusals are not replicated state: COMPANY7
+	omitTexts  bool // this copy is written without those texts
 	// oneStream selects the heap snapshot layout of format 5, so that replicas that still run that release compute the same tree.
 	oneStream bool
 }
@@ -72,6 +75,7 @@ func (c *Company) Snapshot() *Snapshot {
 func (c *Company) capture() *Snapshot {
 	s := &Snapshot{
 		live:       c.live,
+		localTexts: c.clients.localTexts,
 		cfg:        c.cfg,
 		index:      c.index,
 		clock:      c.clock,
@@ -132,6 +136,7 @@ func (s *Snapshot) ForNewLog() *Snapshot {
 //	    above the low 21 bits of its value's size; a prepared transaction with a TTL ends with its time
 //	from version 8 on: horizon, key and attempt of each client; the evicted replies; the version of each ended transaction; the
 //	    gaps
+//	version 9 has the same sections
 //	pages by offset: distance from the previous one (at least 1), length without trailing zeros, bytes; then 0
 func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 	return writeFrames(out, func(w *writer) {
@@ -143,8 +148,15 @@ func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 // Tree computes the checksums with which replicas are compared. It reads every byte, and tells meter how many. It may run
 // concurrently with Apply.
 func (s *Snapshot) Tree(meter Meter) (*SumTree, error) {
-	writeState := func(hash io.Writer) (int64, error) { return writeFrames(hash, s.writeState) }
+	writeState := func(hash io.Writer) (int64, error) { return writeFrames(hash, s.replicated().writeState) }
 	return newSumTree(s.index, writeState, s.pages.All(), meter)
+}
+
+// replicated returns a copy of s that writes only what is equal on all owners: COMPANY7.
+func (s *Snapshot) replicated() *Snapshot {
+	p := *s
+	p.omitTexts = s.localTexts
+	return &p
 }
 
 // writeState writes everything but the pages. Each call of w.mark tells a heap snapshot where it may best cut its chunks.
@@ -209,8 +221,10 @@ func boolToUint(b bool) uint64 {
 // the newest feature in use, and return the version that added it, whose name is that of the feature after it.
 func (s *Snapshot) version() uint64 {
 	switch {
-	case s.evicted != nil:
+	case s.evicted != nil && s.localTexts:
 		return snapshotVersion
+	case s.evicted != nil:
+		return beforeLocalTexts
 	case s.tags.last > 0 || s.expires:
 		return beforeHistory
 	case s.maps.Len() > 0:
@@ -358,6 +372,9 @@ func (s *Snapshot) writeClients(w *writer) {
 		for _, a := range c.w.replies.stored() {
 			r := a.result(s.cfg.ID)
 			w.num(a.seq-c.w.low, uint64(r.Code), uint64(r.Address), r.Size, r.Value, r.Index)
+			if s.omitTexts && r.Code != message.Done {
+				r.Text = ""
+			}
 			w.text(r.Text)
 
 			w.bytes(r.Txn.Client[:])

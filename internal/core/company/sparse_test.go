@@ -19,17 +19,17 @@ func newSparseTest(t *testing.T, format int) *fileTest {
 }
 
 func TestSparseNeedsItsFormatAndNewMembers(t *testing.T) {
-	old := newSparseTest(t, message.SparseFormat-1)
+	old := newSparseTest(t, 8)
 	if x := old.Mapping(old.at); x.Sparse() || x.Job != 0 || x.Reserve != 8<<20 {
 		t.Errorf("an entry of an older format has created %+v, want a plain scratch mapping", x)
 	}
 
-	f := newSparseTest(t, message.SparseFormat)
+	f := newSparseTest(t, 9)
 	f.want(f.step(message.MapJoin, message.MapStep{Member: message.Mapper{Node: 2}, Scratch: true}), message.Unsupported)
 }
 
 func TestCompanyStoresNothingOfSparseMapping(t *testing.T) {
-	f := newSparseTest(t, message.SparseFormat)
+	f := newSparseTest(t, 9)
 	f.want(f.saving("a page"), message.InvalidArgument)
 	f.want(f.loan(message.MapReturn, 0, message.NotLent), message.InvalidArgument)
 	f.check(f.resizing(message.PageSize+1), message.OutOfMemory, 0)

@@ -18,7 +18,7 @@ func newTagged(t *testing.T) *tagged { return &tagged{driver{Company: newTest(1)
 func (d *tagged) must(want message.Code, m *message.Message) Result {
 	d.t.Helper()
 	d.next++
-	r := d.Apply(d.next, &message.Batch{Node: 1, Elapsed: 1, Format: message.TagsFormat, Messages: []*message.Message{m}}).Results[0]
+	r := d.Apply(d.next, &message.Batch{Node: 1, Elapsed: 1, Format: 6, Messages: []*message.Message{m}}).Results[0]
 	if r.Code != want {
 		d.t.Fatalf("%v: got %s (%s), want %s", m, r.Code, r.Text, want)
 	}
@@ -225,7 +225,7 @@ func TestInvalidNamedRequests(t *testing.T) {
 	for range maxPendingTags {
 		m := withName(malloc(16), 3)
 		m.Seq, d.next = d.next, d.next+1
-		d.Apply(d.next, &message.Batch{Format: message.TagsFormat, Messages: []*message.Message{m}})
+		d.Apply(d.next, &message.Batch{Format: 6, Messages: []*message.Message{m}})
 	}
 	d.must(message.Busy, withName(malloc(64), 4))
 }

@@ -14,7 +14,7 @@ import (
 
 func (d *driver) doWeighted(weight int, messages ...*message.Message) Result {
 	d.next++
-	return d.Apply(d.next, &message.Batch{Format: message.HostPackingFormat, Weight: weight, Messages: messages}).Results[0]
+	return d.Apply(d.next, &message.Batch{Format: 9, Weight: weight, Messages: messages}).Results[0]
 }
 
 func TestWeightRaisesTheWorkBudget(t *testing.T) {
