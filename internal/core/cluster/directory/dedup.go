@@ -2,6 +2,8 @@ package directory
 
 import (
 	"bytes"
+	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"dmalloc/internal/core/company"
@@ -28,6 +30,10 @@ const (
 	maxReplyBytes = 32 << 20                           // of their texts and data
 	replyLifetime = uint64(message.ClientExpiry / 1e6) // in milliseconds
 
+	// localTextBytes is what a local text counts toward maxReplyBytes, whatever its length (DIRECTORY25). A longer text is cut, so
+	// that the bound holds.
+	localTextBytes = 1024
+
 	// maxElapsed is how many milliseconds one entry can advance the clock, so that one leader's wrong clock cannot end the window.
 	maxElapsed = 60_000
 )
@@ -52,6 +58,9 @@ type storedReply struct {
 	Token uint64 `json:"token,omitempty"`
 	Text  []byte `json:"text,omitempty"` // bytes, because JSON escapes could make a string six times as long
 	Data  []byte `json:"data,omitempty"`
+
+	// Local says that the directory has worded Text, and that other owners may have another wording (DIRECTORY25).
+	Local bool `json:"local,omitempty"`
 
 	Basis basis `json:"basis,omitzero"` // set only for a stored lookup
 
@@ -81,7 +90,23 @@ func (b basis) generations(d *message.Directory) (sum uint64) {
 }
 
 func (a *storedReply) id() requestID { return requestID{a.Client, a.Seq} }
-func (a *storedReply) size() int     { return len(a.Text) + len(a.Data) }
+
+// size returns what the reply counts toward maxReplyBytes.
+func (a *storedReply) size() int {
+	if a.Local {
+		return localTextBytes + len(a.Data)
+	}
+	return len(a.Text) + len(a.Data)
+}
+
+// clipLocal cuts a text to localTextBytes.
+func clipLocal(text string) string {
+	const ellipsis = "..."
+	if len(text) <= localTextBytes {
+		return text
+	}
+	return strings.ToValidUTF8(text[:localTextBytes-len(ellipsis)], "") + ellipsis
+}
 
 // result returns the stored reply, or a refusal if a company that it depends on has been restored or recovered since.
 func (a *storedReply) result(d *message.Directory) company.Result {
@@ -104,6 +129,19 @@ type window struct {
 	// Answers holds the replies, oldest first. It is only appended to and cut at the front, so snapshots can share its array.
 	Answers []*storedReply `json:"answers"`
 	Evicted []byte         `json:"evicted,omitempty"` // from format 7 on, an encoded evicted.Set; only in a snapshot
+}
+
+// withoutLocalTexts returns a copy of w that has only what is equal on all owners.
+func (w window) withoutLocalTexts() *window {
+	w.Answers = slices.Clone(w.Answers)
+	for i, a := range w.Answers {
+		if a.Local {
+			blank := *a
+			blank.Text = nil
+			w.Answers[i] = &blank
+		}
+	}
+	return &w
 }
 
 // dedup stores the replies to recent requests (DIRECTORY19). A company drops a reply early once the client reports, in the field
@@ -224,6 +262,10 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 		}
 	}
 
+	local := rulesFor(s.d).localTexts && r.Code != message.Done && !recordsRefusal(m)
+	if local {
+		r.Text = clipLocal(r.Text)
+	}
 	a := &storedReply{
 		Client:  m.Client,
 		Seq:     m.Seq,
@@ -237,6 +279,7 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 		Token:   r.Token,
 		Text:    []byte(r.Text),
 		Data:    bytes.Clone(r.Data),
+		Local:   local,
 	}
 	s.dedup.add(a)
 	// Tests set RetryRecords to get a smaller window.
@@ -253,6 +296,17 @@ func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
 	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), rulesFor(s.d).recordEvictions
 }
 
+// recordsRefusal reports whether m is a valid RECORD of a refusal. Its text is the client's data, and so is replicated state.
+func recordsRefusal(m *message.Message) bool {
+	q := m.RecordRequest()
+	if m.Op != message.RECORD || q.Step != message.RecordRefusal {
+		return false
+	}
+	code := message.Code(q.Subject)
+	isErrorCode := uint64(code) == q.Subject && code.Valid() && code != message.Done
+	return isErrorCode && len(m.Data) <= message.MaxText && utf8.Valid(m.Data)
+}
+
 // record returns the reply that a RECORD asks to store, and the companies that this reply depends on:
 //
 //	step            stored reply                                         depends on
@@ -262,15 +316,14 @@ func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
 //	RecordLookup    m.Data, which the client got from company Subject    that company, in the generation that the client saw
 func record(d *message.Directory, m *message.Message) (r company.Result, b basis) {
 	q := m.RecordRequest()
-	switch code := message.Code(q.Subject); q.Step {
+	switch q.Step {
 	case message.RecordResult:
 		return company.Result{Data: m.Data}, b
 	case message.RecordRefusal:
-		isErrorCode := uint64(code) == q.Subject && code.Valid() && code != message.Done
-		if !isErrorCode || len(m.Data) > message.MaxText || !utf8.Valid(m.Data) {
+		if !recordsRefusal(m) {
 			return refuse(message.InvalidArgument, "a recorded refusal needs an error code and a UTF-8 text of at most %d bytes", message.MaxText), b
 		}
-		return company.Result{Code: code, Text: string(m.Data)}, b
+		return company.Result{Code: message.Code(q.Subject), Text: string(m.Data)}, b
 	case message.RecordTable:
 		if t := d.Table(string(m.Data)); t != nil {
 			r.Data = message.JSON(t)

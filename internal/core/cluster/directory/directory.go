@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -85,8 +86,8 @@ func (s *State) execute(m *message.Message) company.Result {
 	return result
 }
 
-// refuse makes a refusal. Unless the code is Busy, Stale or Retry, the text is stored for deduplication, so it is replicated state
-// and must never change. Package refusal rewords it for display.
+// refuse makes a refusal. Unless the code is Busy, Stale or Retry, the text is stored for deduplication. A text that format 9 or an
+// older one can produce must never change. Package refusal says why, and rewords it for display.
 func refuse(c message.Code, format string, args ...any) company.Result {
 	return company.Result{Code: c, Text: fmt.Sprintf(format, args...)}
 }
@@ -94,7 +95,7 @@ func refuse(c message.Code, format string, args ...any) company.Result {
 // change applies m to d, which is a private copy. The meaning of m's generic fields depends on the operation; the parameter
 // names of each function below say what they are.
 func change(d *message.Directory, m *message.Message) company.Result {
-	// Refuse snapshots and restores from older clients that would lose data.
+	// Up to format 9, refuse the snapshots and restores of clients that would have lost data.
 	if why := dropsSlotMaps(d, m); why.Code != message.Done {
 		return why
 	}
@@ -329,6 +330,17 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	}
 	more, err := writeIndex(w, s.names)
 	return int64(n) + more, err
+}
+
+// Checksum returns the hash by which owners are compared. It covers what WriteTo writes, except the local texts (DIRECTORY25).
+func (s *Snapshot) Checksum() [sha256.Size]byte {
+	replicated := *s
+	if s.stored.Dedup != nil {
+		replicated.stored.Dedup = s.stored.Dedup.withoutLocalTexts()
+	}
+	h := sha256.New()
+	_, _ = replicated.WriteTo(h) // writing to a hash cannot fail
+	return [sha256.Size]byte(h.Sum(nil))
 }
 
 // Load reads a snapshot that WriteTo wrote, and rejects any other input.

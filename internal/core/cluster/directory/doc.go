@@ -39,7 +39,7 @@
 //   - generation: a counter of a company, which each restore or recovery raises.
 //   - incarnation: a counter of a node, which grows each time that it starts again without its disk.
 //   - program: a version of the dmalloc binary. Owners may run different ones, and must still reach the same state. That is why
-//     newer behavior depends on the data format, and why the texts of stored refusals never change.
+//     newer behavior depends on the data format.
 //
 // Most functions return a company.Result. Its zero value means success, and any Code other than Done is a refusal. A function
 // that only checks something is called as in "if why := check(); why.Code != message.Done { return why }". rules.go lists all the ways in
@@ -80,13 +80,15 @@
 //	DIRECTORY19 From format 6 on, a request is applied once. A duplicate within the window (dedup.go) gets the first reply.
 //	DIRECTORY20 A table has at most one move in progress. Its span includes the target before any key moves, and never shrinks.
 //	    Its slot map changes only when a move ends, and only if neither company has been restored or recovered meanwhile.
-//	DIRECTORY21 Once keys have moved, a client that does not know the slot maps cannot drop a moved table, or take or restore
-//	    a snapshot. It would leave keys behind, or lose the maps.
+//	DIRECTORY21 A client that has not seen all moves of a table cannot drop it, because it would leave keys behind. Up to
+//	    format 9, a client that does not know slot maps cannot take or restore a snapshot once keys have moved.
 //	DIRECTORY22 From format 6 on, the index has all names, and the directory value lists at most message.MaxListedNames of them.
 //	    MoreNames says that it lacks some. A listed name stays listed until its entry is removed.
 //	DIRECTORY23 A company reports its pending tags together with its ended ones, and no other tag that it had issued by then can
 //	    claim a name afterwards. So a late claim cannot bring back an entry that was purged and forgotten.
 //	DIRECTORY24 A register move that gives up members ends by voiding what every node outside the new members has stored.
+//	DIRECTORY25 The text of a refusal that the directory words in format 10 or later is local: owners may word it differently.
+//	    Raft snapshots keep it for retries. The checksum omits it, and it counts toward eviction with a fixed size.
 //
 // The state has the methods of package company's state (Apply, Read, Snapshot, Load) but shares none of its rules, so it is a
 // package of its own. Next: package owner, which replicates both.

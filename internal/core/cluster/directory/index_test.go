@@ -205,9 +205,10 @@ func TestDamagedIndexIsRefused(t *testing.T) {
 	}
 }
 
-// DIRECTORY22: a client that knows only the listed names can record neither a snapshot nor the undo snapshot of a restore.
+// DIRECTORY22: up to format 9, a client that knows only the listed names can record neither a snapshot nor the undo snapshot of a restore.
 func TestOlderClientsCannotDropNames(t *testing.T) {
 	d := withIndex(message.MaxListedNames + 1).Current()
+	d.Settings.Version = 9
 	for _, op := range []message.Op{message.KEEP, message.RESTORE} {
 		if r := dropsNames(d, &message.Message{Op: op}); r.Code != message.Unsupported {
 			t.Errorf("%s of an older client: %s", op, r.Code)

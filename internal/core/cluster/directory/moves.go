@@ -96,8 +96,8 @@ func beginMove(d *message.Directory, t *message.Table, m message.SlotMove) compa
 	t.Move = &m
 	t.Moves = m.ID
 	t.Span = span
-	t.Legacy = false   // that mark is only for a table that has never moved (markLegacy)
-	d.KeysMoved = true // from now on, older clients cannot take or restore snapshots (dropsSlotMaps)
+	t.Legacy = false // that mark is only for a table that has never moved (markLegacy)
+	d.KeysMoved = true
 	return company.Result{}
 }
 
@@ -158,7 +158,7 @@ func restorePlacements(d *message.Directory) company.Result {
 // dropsSlotMaps refuses a snapshot or a restore from a client that predates slot maps, and so has left them out (DIRECTORY21).
 func dropsSlotMaps(d *message.Directory, m *message.Message) company.Result {
 	copiesTables := m.Op == message.KEEP || (m.Op == message.RESTORE && m.Value == message.RestoreApply) // KEEP adds a snapshot
-	clientKnowsSlots := m.Size == message.KnowsSlots
+	clientKnowsSlots := m.Size == message.KnowsSlots || rulesFor(d).assumeSlotMaps
 	if !copiesTables || !d.KeysMoved || clientKnowsSlots {
 		return company.Result{}
 	}
@@ -174,8 +174,8 @@ func clearPlacement(t *message.Table) {
 	t.Legacy = false
 }
 
-// markLegacy marks the existing tables as Legacy if an upgrade makes moves possible. The parameter to is the new format. Those
-// tables may be used by older clients, which cannot follow a move.
+// markLegacy marks the existing tables as Legacy if an upgrade makes moves possible. The parameter to is the new format. The mark
+// kept tables in place for clients that could not follow a move. It is still set, because owners that run the previous release set it.
 func markLegacy(d *message.Directory, to int) {
 	if !rulesFor(d).slotMoves && rulesOf(to).slotMoves {
 		for i := range d.Tables {

@@ -2,7 +2,6 @@ package directory
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"dmalloc/message"
@@ -60,7 +59,6 @@ func TestMoveOfSlots(t *testing.T) {
 	}
 
 	// DIRECTORY21
-	want(t, apply(t, s, jsonMessage(message.KEEP, message.Snapshot{ID: strings.Repeat("0b", 32)})), message.Unsupported)
 	want(t, apply(t, s, jsonMessage(message.TABLEDROP, before)), message.Stale)
 	want(t, apply(t, s, jsonMessage(message.TABLEDROP, x)), message.Done)
 }

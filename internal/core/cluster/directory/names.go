@@ -87,12 +87,12 @@ func setOrRemoveName(d *message.Directory, req message.Name, remove bool) compan
 
 // upgrade raises the format (DIRECTORY13).
 func upgrade(d *message.Directory, to uint64) company.Result {
-	switch {
-	case to > Latest:
-		return refuse(message.Unsupported, "this program keeps formats up to %d, and %d was asked for; install the newer program on every host first", Latest, to)
+	switch rules := rulesFor(d); {
+	case to > rules.highestUpgrade():
+		return refuse(message.Unsupported, "this program keeps formats up to %d, and %d was asked for; install the newer program on every host first", rules.latestInTexts(), to)
 	case to > uint64(d.Format()):
-		markLegacy(d, int(to)) // notes the tables that older clients may be using
-		d.Raised = int(to)     // from now on, d.Format returns it
+		markLegacy(d, int(to))
+		d.Raised = int(to) // from now on, d.Format returns it
 	}
 	return company.Result{Value: uint64(d.Format())}
 }

@@ -29,6 +29,7 @@ func TestUpgrade(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = 4
 	want(t, apply(t, s, setNameMessage("config", somewhere)), message.Unsupported)
+	want(t, apply(t, s, valueMessage(message.UPGRADE, 9)), message.Done)
 	want(t, apply(t, s, valueMessage(message.UPGRADE, Latest+1)), message.Unsupported)
 	if r := want(t, apply(t, s, valueMessage(message.UPGRADE, Latest)), message.Done); r.Value != Latest {
 		t.Errorf("raised to %d", r.Value)
@@ -54,7 +55,7 @@ func TestUpgrade(t *testing.T) {
 func TestNamesInFormat5(t *testing.T) {
 	slow.Skip(t)
 	s := planned(3)
-	s.d.Settings.Version = message.NamesFormat
+	s.d.Settings.Version = 5
 	for _, step := range []struct {
 		m    *message.Message
 		want message.Code
@@ -83,7 +84,7 @@ func TestNamesInFormat5(t *testing.T) {
 	}
 	want(t, apply(t, s, setNameMessage("more", somewhere+1<<20)), message.OutOfMemory)
 
-	want(t, apply(t, s, valueMessage(message.UPGRADE, Latest)), message.Done)
+	want(t, apply(t, s, valueMessage(message.UPGRADE, 9)), message.Done)
 	want(t, apply(t, s, entryStep(message.NameClaim, message.Name{Name: "more", Address: somewhere + 1<<20, Tag: 1})), message.Done)
 	if got := indexed(t, s); len(got) != message.MaxListedNames+1 {
 		t.Errorf("after the upgrade, the index has %d names", len(got))
@@ -92,7 +93,7 @@ func TestNamesInFormat5(t *testing.T) {
 
 func TestTaggedNames(t *testing.T) {
 	s := planned(3)
-	s.d.Settings.Version = message.NamesFormat
+	s.d.Settings.Version = 5
 	step := func(step, tag, generation uint64, code message.Code, tags ...uint64) {
 		t.Helper()
 		m := jsonMessage(message.NAME, message.Name{Name: "config", Address: somewhere, Tag: tag})
@@ -103,7 +104,7 @@ func TestTaggedNames(t *testing.T) {
 		}
 	}
 	step(message.NamePurge, 7, 3, message.Done, 0) // format 5 treats every step but removal as NameSet, and stores no tag
-	want(t, apply(t, s, valueMessage(message.UPGRADE, Latest)), message.Done)
+	want(t, apply(t, s, valueMessage(message.UPGRADE, 9)), message.Done)
 	step(message.NameAdopt, 7, 1, message.Stale, 0)
 	step(message.NameAdopt, 7, 0, message.Done, 7)
 	step(message.NameAdopt, 7, 0, message.Done, 7)
@@ -125,7 +126,7 @@ func TestTaggedNames(t *testing.T) {
 func TestNamesAgreeWithMaps(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		s := planned(3)
-		s.d.Settings.Version = message.NamesFormat
+		s.d.Settings.Version = 5
 		of, at := map[string]message.Addr{}, map[message.Addr]string{}
 		for range rapid.IntRange(1, 40).Draw(r, "steps") {
 			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(r, "name")

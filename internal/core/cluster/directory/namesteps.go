@@ -217,7 +217,7 @@ func (s *State) load(report message.NameReport) (r company.Result) {
 func dropsNames(d *message.Directory, m *message.Message) company.Result {
 	// KEEP adds a snapshot. A restore records names too, because it adds a snapshot of the heap that it replaces.
 	recordsNames := m.Op == message.KEEP || (m.Op == message.RESTORE && m.Value == message.RestoreApply)
-	clientKnowsIndex := m.Size == message.KnowsIndex
+	clientKnowsIndex := m.Size == message.KnowsIndex || rulesFor(d).assumeNameIndex
 	if !recordsNames || clientKnowsIndex {
 		return company.Result{}
 	}

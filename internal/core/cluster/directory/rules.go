@@ -68,6 +68,7 @@ type rules struct {
 	// Format 8.
 
 	// clientTombstones: an evicted reply to a request without an Attempt leaves a tombstone for its client ID. Before, it left none.
+	// Current clients need it too: the first transmission of a request without an idempotency key may have no Attempt.
 	clientTombstones bool
 	// relist: a KEEP of a listed snapshot moves it to the end of the list. Before, it stayed in place.
 	relist bool
@@ -94,6 +95,20 @@ type rules struct {
 
 	// hostPacking: a table can be packed by the hosts of the companies. Before, such a request was not packed at all.
 	hostPacking bool
+	// upgradePast9: UPGRADE accepts the formats after 9. Before, it refused them, as all programs of that time did. So a cluster
+	// with an older format is raised in two steps, first to 9.
+	upgradePast9 bool
+
+	// Format 10.
+
+	// localTexts: the text of a refusal that the directory has worded is not replicated state (DIRECTORY25). Before, it was part of
+	// the checksum, and counted toward eviction by its length.
+	localTexts bool
+	// assumeSlotMaps: KEEP and RESTORE need not declare message.KnowsSlots, because every client that can connect knows slot maps.
+	// Before, dropsSlotMaps refused them without it.
+	assumeSlotMaps bool
+	// assumeNameIndex: likewise for message.KnowsIndex and dropsNames.
+	assumeNameIndex bool
 }
 
 var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
@@ -135,7 +150,12 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			cancelRemoval:        format >= 8,
 			registerUse:          format >= 8,
 
-			hostPacking: format >= 9,
+			hostPacking:  format >= 9,
+			upgradePast9: format >= 9,
+
+			localTexts:      format >= 10,
+			assumeSlotMaps:  format >= 10,
+			assumeNameIndex: format >= 10,
 		}
 	}
 	return all
@@ -147,9 +167,27 @@ func rulesOf(format int) *rules { return &rulesByFormat[min(max(format, 0), mess
 // rulesFor returns the rules by which the next message is applied to d.
 func rulesFor(d *message.Directory) *rules { return rulesOf(d.Format()) }
 
-// lacks refuses an operation that the cluster's format does not have (DIRECTORY13). Only old entries get this refusal. Its text is
-// stored, so it names the format that was the latest when it was last produced, and not message.LatestFormat.
+// format9 is the latest format of the last release whose refusal texts were replicated state. Those texts name it in place of
+// message.LatestFormat, so that they keep their bytes and their length.
+const format9 = 9
+
+// highestUpgrade returns the highest format that an UPGRADE may ask for.
+func (r *rules) highestUpgrade() uint64 {
+	if r.upgradePast9 {
+		return message.LatestFormat
+	}
+	return format9
+}
+
+// latestInTexts returns the format that a refusal names as the newest one of this program.
+func (r *rules) latestInTexts() int {
+	if r.localTexts {
+		return message.LatestFormat
+	}
+	return format9
+}
+
+// lacks refuses an operation that the cluster's format does not have (DIRECTORY13). Only old entries get this refusal.
 func lacks(d *message.Directory, feature string) company.Result {
-	const latestThen = 9
-	return refuse(message.Unsupported, "this cluster keeps format %d, which has no %s; the command upgrade raises it to %d", d.Format(), feature, latestThen)
+	return refuse(message.Unsupported, "this cluster keeps format %d, which has no %s; the command upgrade raises it to %d", d.Format(), feature, format9)
 }
