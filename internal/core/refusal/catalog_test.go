@@ -35,8 +35,22 @@ var sources = []source{
 	{"../tables", "", "ParseKey parseWord parseType extends", ""},
 }
 
-// storedLiterals returns every literal that can become part of a stored refusal, with its position.
-func storedLiterals(t *testing.T) map[string]string {
+// exemption is the comment on the line of a text that needs no pin.
+const exemption = "REFUSAL5"
+
+// exemptLines returns the numbers of the lines that end with the exemption.
+func exemptLines(fset *token.FileSet, file *ast.File) map[int]bool {
+	lines := map[int]bool{}
+	for _, comment := range file.Comments {
+		if strings.TrimSpace(comment.Text()) == exemption {
+			lines[fset.Position(comment.Pos()).Line] = true
+		}
+	}
+	return lines
+}
+
+// storedLiterals returns every literal that can become part of a stored refusal and is not exempt, with its position.
+func storedLiterals(t *testing.T, sources []source) map[string]string {
 	found := map[string]string{}
 	fset := token.NewFileSet()
 	for _, s := range sources {
@@ -46,16 +60,19 @@ func storedLiterals(t *testing.T) map[string]string {
 			if strings.HasSuffix(name, "_test.go") {
 				continue
 			}
-			file, err := parser.ParseFile(fset, name, nil, parser.SkipObjectResolution)
+			file, err := parser.ParseFile(fset, name, nil, parser.SkipObjectResolution|parser.ParseComments)
 			if err != nil {
 				t.Fatal(err)
 			}
+			exempt := exemptLines(fset, file)
 			for _, d := range file.Decls {
 				if f, ok := d.(*ast.FuncDecl); ok {
 					is := func(listed string) bool { return listed == f.Name.Name || listed == receiver(f)+"."+f.Name.Name }
 					missing = slices.DeleteFunc(missing, is)
 					s.collect(f, slices.ContainsFunc(strings.Fields(s.functions), is), func(text string, at token.Pos) {
-						found[text] = fset.Position(at).String()
+						if position := fset.Position(at); !exempt[position.Line] {
+							found[text] = position.String()
+						}
 					})
 				}
 			}
@@ -146,34 +163,40 @@ func plainTexts(t *testing.T) []string {
 	return strings.FieldsFunc(string(b), func(r rune) bool { return r == '\n' })
 }
 
-// REFUSAL1. Rewriting only adds lines, so that it cannot hide a change to a stored text.
+// REFUSAL1.
 func TestStoredTextsArePinned(t *testing.T) {
-	stored, plain := storedLiterals(t), plainTexts(t)
-	pinned := slices.Clone(plain)
-	for _, rules := range catalog {
-		for _, r := range rules {
-			pinned = append(pinned, r.literals...)
-		}
-	}
+	stored, pinned := storedLiterals(t, sources), plainTexts(t)
+	eachRule(func(_ message.Code, r rule) { pinned = append(pinned, r.literals...) })
+
 	for _, text := range pinned {
 		if stored[text] == "" {
 			t.Errorf("the stored text %q was changed or removed; restore it, and reword it with a rule in the catalog", text)
 		}
 	}
-	rewrite := os.Getenv("DMALLOC_REWRITE") != ""
 	for _, text := range slices.Sorted(maps.Keys(stored)) {
-		if slices.Contains(pinned, text) {
-			continue
-		}
-		if plain = append(plain, text); !rewrite {
-			t.Errorf("%s: %q is a new stored text; once its wording is final, pin it with DMALLOC_REWRITE=1", stored[text], text)
+		if !slices.Contains(pinned, text) {
+			t.Errorf("%s: %q is a new stored text; entries of format 9 or older must not produce it; if they cannot, end its line with // %s",
+				stored[text], text, exemption)
 		}
 	}
-	if rewrite {
-		slices.Sort(plain)
-		if err := os.WriteFile(plainFile, []byte(strings.Join(plain, "\n")+"\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
+}
+
+// REFUSAL5.
+func TestExemptTextsNeedNoPin(t *testing.T) {
+	const code = `package p
+
+func apply() {
+	refuse(message.Missing, "an old text")
+	refuse(message.Missing, "a new text") // REFUSAL5
+}
+`
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "p.go"), []byte(code), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	got := slices.Sorted(maps.Keys(storedLiterals(t, []source{{dir: dir, calls: "refuse"}})))
+	if want := []string{"an old text"}; !slices.Equal(got, want) {
+		t.Errorf("the texts to pin are %q, want %q", got, want)
 	}
 }
 
