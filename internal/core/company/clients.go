@@ -17,7 +17,8 @@ import (
 //   - The horizon is the time at which the newest evicted reply was last used. A retry that was first sent no later is refused.
 //   - A tombstone holds the Key and the ID of the evicted client's attempt. Any other attempt with that Key is refused.
 //
-// A sender from before format 7 states no Attempt. From format 8 on, the tombstone of such a sender holds its client ID instead.
+// The table may know no Attempt of a client: its request stated none, its entries are older than format 7, or it came from a heap
+// snapshot. From format 8 on, the tombstone of such a client holds its ID instead.
 
 const (
 	// MaxWindow is how many requests a client may have outstanding. Further ones are refused with Busy.
@@ -121,7 +122,7 @@ func (s *clients) noteAttempt(a message.Attempt) {
 
 	c.attempt = evicted.Join(c.attempt, a) // keeps the key, and notes whether more than one attempt has used it
 	// Join ignores an attempt without an idempotency key, which needs no tombstone. Keep its ID anyway. Otherwise c.attempt would
-	// stay empty, and evict would take the client for a sender from before format 7.
+	// stay empty, and evict would take the client for one whose Attempt is unknown.
 	if s.byClient && c.attempt.ID == 0 {
 		c.attempt.ID = a.ID
 	}
@@ -159,9 +160,8 @@ func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 // evict removes a client and its replies. From format 7 on, it records the eviction so that late retries can be refused.
 func (s *clients) evict(e *list.Element, clock uint64) {
 	c := s.lru.Remove(e).(*client)
-	// A sender from before format 7 states no Attempt. If it has never acknowledged a reply (low is still 1, the first sequence
-	// number), it may be using an idempotency key and retry much later. So its client ID gets the tombstone, which refuses that
-	// retry (EVICTED6 in package evicted).
+	// A client whose Attempt is unknown may be using an idempotency key, and retry much later, if it has never acknowledged a reply
+	// (low is still 1, the first sequence number). So its client ID gets the tombstone, which refuses that retry (EVICTED6).
 	if s.byClient && c.attempt == (message.Attempt{}) && c.w.low == 1 {
 		c.attempt = evicted.OfClient(c.id)
 	}

@@ -56,7 +56,7 @@ type rules struct {
 	// Format 8.
 
 	// clientTombstones: an evicted client that has stated no Attempt leaves a tombstone for its ID (EVICTED6). Before, it left none.
-	// Current clients need it too: a heap snapshot omits the Attempts, so all clients of a restored company are such clients.
+	// It still matters: a heap snapshot omits the Attempts, so all clients of a restored company are such clients.
 	clientTombstones bool
 	// lostPrepares: a recovered company refuses the retry of a keyed PREPARE or allocation that it may have lost. Before, it
 	// applied the retry.

@@ -217,8 +217,8 @@ func boolToUint(b bool) uint64 {
 	return 0
 }
 
-// version returns the lowest snapshot version that can represent the state, so that older binaries can read it. The cases look for
-// the newest feature in use, and return the version that added it, whose name is that of the feature after it.
+// version returns the lowest snapshot version that can represent the state, so that equal states have equal bytes in every release.
+// The cases look for the newest feature in use, and return the version that added it, whose name is that of the feature after it.
 func (s *Snapshot) version() uint64 {
 	switch {
 	case s.evicted != nil && s.localTexts:

@@ -344,38 +344,6 @@ func (c *Company) TagState(n message.Name) message.TagState {
 	return state
 }
 
-// Frees lists the addresses that m asks to free. The leader needs them to remove the names that the directory still has from format
-// 5, because those have no tag that would end with the allocation. It lists nothing for a repeated request, which changes nothing.
-//
-// possible is false if m is known to free nothing. Only a CHANGE or a PREPARE is tried against the current state for that; a FREE
-// always counts as possible.
-func (c *Company) Frees(format int, m *message.Message) (addresses []message.Addr, possible bool) {
-	// A request is a repetition if its reply is stored, or if its client has already acknowledged that reply.
-	if e, ok := c.clients.byID[m.Client]; ok {
-		w := e.Value.(*client).w // the client's window of stored replies
-		if _, answered := w.replies.find(m.Seq); answered || m.Seq < w.low {
-			return nil, false
-		}
-	}
-
-	switch m.Op {
-	case message.FREE:
-		return []message.Addr{m.Address}, true
-	case message.COMMITPREPARED:
-		if p, ok := c.prepared.Get(&preparedTxn{txn: m.Txn}); ok {
-			return message.FreedBy(p.data), true
-		}
-	case message.CHANGE, message.PREPARE:
-		addresses = message.FreedBy(m.Data)
-		if len(addresses) > 0 && c.cfg.checkArguments(m) == nil {
-			items, _ := message.ParseItems(m.Data) // checkArguments has validated them
-			refused := c.validateItems(rulesOf(format), m, items)
-			return addresses, !c.ended.has(m.Txn) && (refused == nil || isTransient(refused.Code))
-		}
-	}
-	return nil, false
-}
-
 // omitPendingNames leaves only the live tags in a copy of a snapshot, and removes the unconfirmed allocations (TAG2).
 func (s *Snapshot) omitPendingNames() {
 	pending := s.tags.Pending()

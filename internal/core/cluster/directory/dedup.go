@@ -184,7 +184,7 @@ func (x *dedup) add(a *storedReply) {
 func (x *dedup) evict() {
 	a := x.Answers[0]
 	delete(x.byID, a.id())
-	if x.byClient && a.Key == 0 && a.Attempt == 0 { // an older sender, which states no Attempt
+	if x.byClient && a.Key == 0 && a.Attempt == 0 { // the request stated no Attempt: EVICTED6
 		x.evicted.Add(evicted.OfClient(a.Client), a.Clock, x.Clock)
 	} else if x.extended {
 		x.evicted.Add(message.Attempt{Key: a.Key, ID: a.Attempt}, a.Clock, x.Clock)

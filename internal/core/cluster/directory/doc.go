@@ -66,8 +66,8 @@
 //	DIRECTORY12 A name refers to one address, and an address has at most one name. A name in use is never reassigned.
 //	    From format 6 on, an entry counts only while its company has the entry's tag, and a step that relies on a tag is
 //	    refused once the company's generation has changed.
-//	DIRECTORY13 The format never decreases. An operation of a newer format is refused until UPGRADE has raised it. So an
-//	    older program that opens the cluster understands everything in its log.
+//	DIRECTORY13 The format never decreases. An operation of a newer format is refused until UPGRADE has raised it. So during a
+//	    rolling upgrade, the owners that run the previous release understand everything in the log.
 //
 //	DIRECTORY14 RESTORE names every company, so either the whole heap is restored from one snapshot or none of it is.
 //	DIRECTORY15 A table keeps its ID, key kind and slots. Each of its types accepts all values of the earlier ones. It

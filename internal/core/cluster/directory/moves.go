@@ -24,11 +24,6 @@ import (
 //	Companies  the number of companies that the table began with, including the directory
 //	Span       the number that it may use by now, counted in the same way; 0 if it has never moved
 
-// CanMoveSlots returns an error if the cluster's data format does not support TABLEMOVE.
-func CanMoveSlots(d *message.Directory) error {
-	return supports(d, "moving keys between companies", rulesFor(d).slotMoves)
-}
-
 // moveSlots applies one step of a move (DIRECTORY20). A step that was planned for another state is refused with Stale.
 func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
 	var req message.TableMove

@@ -8,29 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the checks and the upgrade of the cluster's data format, and the names of allocations in the formats before 6.
-
-// Latest is the newest format that this program supports.
-const Latest = message.LatestFormat
-
-// HasTags reports whether the cluster ties names to allocations with tags (see namesteps.go), which it does from format 6 on.
-func HasTags(d *message.Directory) bool { return rulesFor(d).nameIndex }
-
-// CanStoreFiles returns an error if the cluster's data format cannot store the size, mode and owner of shared memory objects.
-func CanStoreFiles(d *message.Directory) error {
-	return supports(d, "resizing shared memory", rulesFor(d).lockTable)
-}
-
-// CanRestore refuses a snapshot from a newer format, whose state the older programs that may open this cluster cannot read.
-func CanRestore(d *message.Directory, r message.SnapshotRecord) error {
-	if r.Format <= d.Format() {
-		return nil
-	}
-	if r.Format > Latest {
-		return message.Errorf(message.Unsupported, "the snapshot has data format %d, but this version of dmalloc supports formats up to %d; use a newer version", r.Format, Latest)
-	}
-	return message.Errorf(message.Unsupported, "the snapshot has data format %d, but the cluster uses format %d; run `upgrade` first", r.Format, d.Format())
-}
+// This file applies NAME without rules.nameIndex, for the replay of entries of format 5. namesteps.go has the present protocol.
 
 // changeName applies NAME before format 6, when all names are in the directory value and have no tags.
 func changeName(d *message.Directory, m *message.Message) company.Result {
@@ -83,16 +61,4 @@ func setOrRemoveName(d *message.Directory, req message.Name, remove bool) compan
 	}
 	d.Names = slices.Insert(d.Names, at, req)
 	return company.Result{}
-}
-
-// upgrade raises the format (DIRECTORY13).
-func upgrade(d *message.Directory, to uint64) company.Result {
-	switch rules := rulesFor(d); {
-	case to > rules.highestUpgrade():
-		return refuse(message.Unsupported, "this program keeps formats up to %d, and %d was asked for; install the newer program on every host first", rules.latestInTexts(), to)
-	case to > uint64(d.Format()):
-		markLegacy(d, int(to))
-		d.Raised = int(to) // from now on, d.Format returns it
-	}
-	return company.Result{Value: uint64(d.Format())}
 }

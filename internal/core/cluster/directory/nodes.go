@@ -92,11 +92,6 @@ func setNeeds(d *message.Directory, data []byte) company.Result {
 	return company.Result{}
 }
 
-// CanChangeResources returns an error if the cluster's data format does not support RESOURCES.
-func CanChangeResources(d *message.Directory) error {
-	return supports(d, "changing the resources of nodes", rulesFor(d).resources)
-}
-
 // beginRemoval marks a node as leaving.
 func beginRemoval(d *message.Directory, id uint64) company.Result {
 	n := node(d, id)

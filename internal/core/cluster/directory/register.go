@@ -138,12 +138,6 @@ func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) c
 	return company.Result{}
 }
 
-// CanRecoverRegisters returns an error if the cluster's data format does not support REGRECOVER. A node with an older program
-// would serve and spread its old values when it returns.
-func CanRecoverRegisters(d *message.Directory) error {
-	return supports(d, "recovery of registers", rulesFor(d).registerRecovery)
-}
-
 // finishRegisterChange finishes the change that started at epoch.
 func finishRegisterChange(d *message.Directory, epoch uint64) company.Result {
 	r := &d.Registers

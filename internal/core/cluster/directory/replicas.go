@@ -9,11 +9,6 @@ import (
 	"dmalloc/message"
 )
 
-// CanSetReplicas returns an error if the cluster's data format does not support REPLICAS.
-func CanSetReplicas(d *message.Directory) error {
-	return supports(d, "changing the number of replicas", rulesFor(d).cancelRemoval)
-}
-
 // setReplicas applies REPLICAS, which sets the number of replicas for each company (owners) and for each register (registers).
 // It only sets the targets, toward which the planner then moves. needs is the data of a NEEDS, which is applied with it.
 func setReplicas(d *message.Directory, owners, registers uint64, needs []byte) company.Result {

@@ -68,7 +68,7 @@ type rules struct {
 	// Format 8.
 
 	// clientTombstones: an evicted reply to a request without an Attempt leaves a tombstone for its client ID. Before, it left none.
-	// Current clients need it too: the first transmission of a request without an idempotency key may have no Attempt.
+	// It still matters: the first transmission of a request without an idempotency key may have no Attempt.
 	clientTombstones bool
 	// relist: a KEEP of a listed snapshot moves it to the end of the list. Before, it stayed in place.
 	relist bool

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"reflect"
 	"testing"
 
 	"dmalloc/message"
@@ -50,6 +51,16 @@ func TestUndeclaredSnapshotsAreRefusedUpToFormat9(t *testing.T) {
 					t.Errorf("%s, format %d: %s with size %d = %s, want %s", name, c.format, op, c.declares, r.Code, c.want)
 				}
 			}
+		}
+	}
+}
+
+// A switch that is missing from rulesByFormat would never be on, and one that is on in every format would have no purpose.
+func TestEverySwitchIsOffAtFirstAndOnAtLast(t *testing.T) {
+	oldest, latest := reflect.ValueOf(*rulesOf(message.OldestFormat)), reflect.ValueOf(*rulesOf(message.LatestFormat))
+	for field, value := range latest.Fields() {
+		if before := oldest.FieldByIndex(field.Index); before.Bool() || !value.Bool() {
+			t.Errorf("%s is %v in the oldest format and %v in the latest, want false and true", field.Name, before.Bool(), value.Bool())
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/refusal"
 	"dmalloc/message"
 )
 
@@ -36,18 +37,10 @@ const (
 	minScheduleMS = 1000
 )
 
-// CanSnapRegisters returns an error if the cluster's format has no registers in snapshots. Older programs may then run in the
-// cluster, and they cannot read a snapshot that has them.
-func CanSnapRegisters(d *message.Directory) error {
-	return supports(d, "registers in snapshots", rulesFor(d).snapshotRegisters)
-}
-
 // FinishesRestores reports whether the nodes write the registers of a restore if its client dies. That is safe for plain
 // registers, because a restore writes them with a fixed timestamp, so a repeated write cannot replace a newer value. Signed
 // registers have no such timestamp, and a second writer could overwrite what was written after the restore.
-func FinishesRestores(d *message.Directory) bool {
-	return rulesFor(d).restoring && !d.Settings.Signed
-}
+func FinishesRestores(d *message.Directory) bool { return !d.Settings.Signed }
 
 // PauseToken returns the token with which a client that is about to restore asks the nodes to delay the operations of
 // YieldsToRestore. The client repeats that request, in KEPT messages, for as long as it needs the pause.
@@ -57,24 +50,23 @@ func FinishesRestores(d *message.Directory) bool {
 func PauseToken(d *message.Directory) uint64 { return d.Fence() << 2 }
 
 // YieldsToRestore reports whether op is an application's change of the directory that should wait while a restore is being
-// prepared. Otherwise it would raise the epoch, and so invalidate the restore's plan. NAME does not wait in formats without
-// tags, because the directory could not tell afterwards that the name belongs to the replaced heap.
-func YieldsToRestore(d *message.Directory, op message.Op) bool {
+// prepared. Otherwise it would raise the epoch, and so invalidate the restore's plan.
+func YieldsToRestore(_ *message.Directory, op message.Op) bool {
 	switch op {
-	case message.TABLEADD, message.TABLEDROP, message.TABLEMOVE, message.JOBADD, message.JOBDROP:
+	case message.TABLEADD, message.TABLEDROP, message.TABLEMOVE, message.JOBADD, message.JOBDROP, message.NAME:
 		return true
 	}
-	return op == message.NAME && rulesFor(d).nameIndex
-}
-
-// CanWriteBackups returns an error if the cluster's format has no schedules that write files.
-func CanWriteBackups(d *message.Directory) error {
-	return supports(d, "backups to files", rulesFor(d).backupPaths)
+	return false
 }
 
 // CheckBackupPath returns an error if path cannot be the directory of a schedule. A relative path would depend on each node's
 // working directory.
-func CheckBackupPath(path string) error { return errorOf(checkBackupPath(path)) }
+func CheckBackupPath(path string) error {
+	if why := checkBackupPath(path); why.Code != message.Done {
+		return &message.Error{Code: why.Code, Text: refusal.Reword(why.Code, why.Text)}
+	}
+	return nil
+}
 
 func checkBackupPath(path string) company.Result {
 	unprintable := func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }
@@ -219,8 +211,8 @@ func restore(d *message.Directory, data []byte) company.Result {
 		// d.Restoring stays set until someone reports that they have been written, so set it only if such a report will come:
 		//
 		//   - For plain registers it always does, because the nodes finish the restore if the client does not (FinishesRestores).
-		//   - For signed registers only the client can report, and an older client does not. A request without a MinGeneration
-		//     comes from such a client.
+		//   - For signed registers only the client can report. An old entry without a MinGeneration is from a client that
+		//     did not.
 		endIsReported := !d.Settings.Signed || r.MinGeneration != 0
 		if r.RegisterTS != 0 && rulesFor(d).restoring && endIsReported {
 			d.Restoring = &message.Restore{Undo: r.Undo, RegisterTS: r.RegisterTS}

@@ -26,11 +26,6 @@ func maxTableText(d *message.Directory) int {
 	return message.MaxTableText
 }
 
-// CanPack reports whether the cluster may start tables in fewer companies than it has, which is called packing.
-func CanPack(d *message.Directory) bool {
-	return d.Settings.Packed && rulesFor(d).packedTables
-}
-
 // addTable applies TABLEADD, which creates a table, or gives an existing one a newer value type (DIRECTORY15). In the request,
 // Key is the kind of the keys, and Types has the one type of the values. A stored table lists every type that it has had, the
 // newest last.
@@ -125,12 +120,15 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 	return company.Result{}
 }
 
-// PackingOf reports whether the request for a new table asks for packing that the cluster supports, and by which grouping.
+// PackingOf reports whether the request for a new table asks for packing that the cluster supports, and by which grouping. A packed
+// table starts in fewer companies than the cluster has.
 func PackingOf(d *message.Directory, req message.Table) (_ packing.Grouping, pack bool) {
-	if req.Companies == message.PackTableByHosts && rulesFor(d).hostPacking {
-		return packing.ByHosts, CanPack(d)
+	rules := rulesFor(d)
+	supported := d.Settings.Packed && rules.packedTables
+	if req.Companies == message.PackTableByHosts && rules.hostPacking {
+		return packing.ByHosts, supported
 	}
-	return packing.ByOwners, req.Companies == message.PackTable && CanPack(d)
+	return packing.ByOwners, req.Companies == message.PackTable && supported
 }
 
 // alterTable gives the existing table x the newer value type t, or another pager.
@@ -163,6 +161,14 @@ func alterTable(d *message.Directory, x *message.Table, req message.Table, t *ta
 	}
 	x.Types = append(slices.Clone(x.Types), req.Types[0]) // older directory values share the array
 	return company.Result{}
+}
+
+// pagerKinds returns the kinds of pager in the cluster's format. A stored refusal lists them, so the list of a released format
+// must not change.
+func pagerKinds(d *message.Directory) []string {
+	return slices.DeleteFunc(message.PagerKinds(), func(kind string) bool {
+		return kind == message.PagerCustom && !rulesFor(d).customPagers
+	})
 }
 
 // normalizePager validates a namespace's pager, and compacts its options so that equal options have equal text.
@@ -199,7 +205,7 @@ func dropTable(d *message.Directory, data []byte, newest uint64) company.Result 
 	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // DIRECTORY21
 		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", req.Name)
 	}
-	// Generations is the sum of the companies' generations as the client saw it. Older clients send none.
+	// Generations is the sum of the companies' generations as the client saw it. Old entries may have none.
 	if rulesFor(d).dropGenerations && req.Generations != nil && *req.Generations != d.Generations() {
 		return refuse(message.Stale, "a company was restored or recovered while %s was being dropped; try again", req.Name)
 	}

@@ -24,7 +24,7 @@ import (
 // the request's age. All times are readings of the replicated clock that the table passes in, in milliseconds.
 //
 // The table calls Add when it evicts replies. For a request without a reply, it asks Refuses. It also asks RefusesClient, which
-// covers senders from before format 7, and MayHaveLost, which covers the replies that a recovery has lost.
+// covers requests without an Attempt, and MayHaveLost, which covers the replies that a recovery has lost.
 //
 // An attempt's ID has 32 bits:
 //
@@ -233,7 +233,7 @@ func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
 	return t.count != 0 && t != tally{1, a.ID} // EVICTED4
 }
 
-// OfClient returns a substitute Attempt for a request whose sender predates format 7 and sent none (EVICTED6).
+// OfClient returns a substitute Attempt for a request of which none is known (EVICTED6).
 func OfClient(id message.ClientID) message.Attempt {
 	return message.Attempt{Key: KeyOf(id), ID: several | uint32(CallerOf(""))}
 }
@@ -241,11 +241,11 @@ func OfClient(id message.ClientID) message.Attempt {
 // RefusesClient is the check for the tombstones of OfClient, which are keyed by client ID (EVICTED6). It reports whether m may
 // have an idempotency key, and its client ID has such a tombstone.
 //
-// A sender from before format 7 does not say whether it uses a key, so that is inferred from m.Low, with which a client
+// A request without an Attempt does not say whether it has a key, so that is inferred from m.Low, with which a client
 // acknowledges the replies to all lower request numbers. A request with a key never acknowledges any, so its Low stays 1.
 func (s *Set) RefusesClient(m *message.Message) bool {
-	mayBeOldSender := m.Attempt == (message.Attempt{}) && m.Low == 1 // a sender from before format 7 states no key
-	keyed := m.Attempt.Key != 0 || (mayBeOldSender && AtMostOnce(m.Op))
+	mayHaveKey := m.Attempt == (message.Attempt{}) && m.Low == 1
+	keyed := m.Attempt.Key != 0 || (mayHaveKey && AtMostOnce(m.Op))
 	// The Attempt that is looked up has no age, so Refuses needs neither a horizon nor the clock.
 	return keyed && s.count > 0 && s.Refuses(message.Attempt{Key: KeyOf(m.Client), ID: m.Attempt.ID}, 0, 0)
 }
