@@ -4,7 +4,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"go/token"
 	"go/types"
 	"os"
 	"slices"
@@ -15,41 +14,45 @@ import (
 	"dmalloc/internal/testing/slow"
 )
 
-var rewrite = flag.Bool("rewrite", false, "add what the public packages export to testdata/api.txt, at a release")
+var rewrite = flag.Bool("rewrite", false, "add the documented API to testdata/api.txt, at a release")
 
 const apiFile = "testdata/api.txt"
 
-// Programs in other modules rely on every name that a release exports from client and its public subpackages, certs and
-// message. api.txt lists these names with their types, one per line. A type may move to another package if an alias stays,
-// and a method may move into an embedded type. Names added since the last release are not listed and may still change.
+// A program that follows the manual of a release must keep compiling. api.txt lists the documented names of all releases with their
+// types, one per line; documentedAPI has the rule that selects them. A type may move to another package if an alias stays, and a
+// method may move into an embedded type. Other names, and those added since the last release, may change.
 func TestAPI(t *testing.T) {
 	slow.Skip(t)
 	packages := exports.Load(t, "dmalloc/client/...", "dmalloc/certs", "dmalloc/message")
 	names := aliases(packages)
 	have := map[string]bool{}
-	var listed []string
 	for _, p := range packages {
-		for _, x := range exported(p) {
-			have[names.Replace(x+" ")] = true
-			listed = append(listed, x)
+		for _, name := range p.Scope().Names() {
+			for _, line := range describe(p.Scope().Lookup(name)) {
+				have[names.Replace(line+" ")] = true
+			}
 		}
 	}
+
 	text, err := os.ReadFile(apiFile)
 	if err != nil && !(*rewrite && errors.Is(err, os.ErrNotExist)) {
 		t.Fatal(err)
 	}
-	var kept []string
+	var pinned []string
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSuffix(line, "\n")
-		kept = append(kept, line)
+		pinned = append(pinned, line)
 		if !have[names.Replace(line+" ")] {
 			t.Errorf("removed, or its type has changed: %s", line)
 		}
 	}
+
 	if *rewrite && !t.Failed() {
-		all := append(kept, listed...)
-		slices.Sort(all)
-		text := strings.Join(slices.Compact(all), "\n") + "\n"
+		for _, x := range documentedAPI(packages, readManual(t)) {
+			pinned = append(pinned, describe(x)...)
+		}
+		slices.Sort(pinned)
+		text := strings.Join(slices.Compact(pinned), "\n") + "\n"
 		if err := os.WriteFile(apiFile, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -80,51 +83,47 @@ func aliases(packages []*types.Package) *strings.Replacer {
 	return strings.NewReplacer(pairs...)
 }
 
-// exported lists the API of a package.
-func exported(p *types.Package) (all []string) {
+// describe returns the lines of api.txt for a name that a package declares. Those of a type include its fields and methods.
+func describe(x types.Object) (lines []string) {
+	if !x.Exported() {
+		return nil
+	}
+	name := x.Name()
 	add := func(format string, args ...any) {
-		all = append(all, strings.TrimSpace(p.Name()+": "+fmt.Sprintf(format, args...)))
+		lines = append(lines, strings.TrimSpace(x.Pkg().Name()+": "+fmt.Sprintf(format, args...)))
 	}
-	for _, name := range p.Scope().Names() {
-		if !token.IsExported(name) {
-			continue
+
+	switch x := x.(type) {
+	case *types.Const:
+		value := ""
+		// The values of constants with a named type are part of the protocol. The others are limits, which may change.
+		if n, ok := types.Unalias(x.Type()).(*types.Named); ok && isOurs(n.Obj()) {
+			value = " = " + x.Val().String()
 		}
-		switch x := p.Scope().Lookup(name).(type) {
-		case *types.Const:
-			value := ""
-			// The values of constants with a named type are part of the protocol. The others are limits, which may change.
-			if n, ok := types.Unalias(x.Type()).(*types.Named); ok && strings.HasPrefix(n.Obj().Pkg().Path(), "dmalloc/") {
-				value = " = " + x.Val().String()
-			}
-			add("const %s %s%s", name, typeText(x.Type()), value)
-		case *types.Var:
-			add("var %s %s", name, typeText(x.Type()))
-		case *types.Func:
-			add("func %s%s", name, typeText(x.Type()))
-		case *types.TypeName:
-			methods := types.NewMethodSet(types.NewPointer(x.Type()))
-			switch u := x.Type().Underlying().(type) {
-			case *types.Struct:
-				add("type %s struct", name)
-				for i := range u.NumFields() {
-					if f := u.Field(i); f.Exported() {
-						add("field %s.%s %s %s", name, f.Name(), typeText(f.Type()), u.Tag(i))
-					}
-				}
-			case *types.Interface: // adding a method breaks existing implementations
-				add("type %s interface of %d methods", name, u.NumMethods())
-				methods = types.NewMethodSet(x.Type())
-			default:
-				add("type %s %s", name, typeText(u))
-			}
-			for m := range methods.Methods() {
-				if m.Obj().Exported() {
-					add("method %s.%s%s", name, m.Obj().Name(), typeText(m.Type()))
+		add("const %s %s%s", name, typeText(x.Type()), value)
+	case *types.Var:
+		add("var %s %s", name, typeText(x.Type()))
+	case *types.Func:
+		add("func %s%s", name, typeText(x.Type()))
+	case *types.TypeName:
+		switch u := x.Type().Underlying().(type) {
+		case *types.Struct:
+			add("type %s struct", name)
+			for i := range u.NumFields() {
+				if f := u.Field(i); isPublicField(f) {
+					add("field %s.%s %s %s", name, f.Name(), typeText(f.Type()), u.Tag(i))
 				}
 			}
+		case *types.Interface: // adding a method breaks existing implementations
+			add("type %s interface of %d methods", name, u.NumMethods())
+		default:
+			add("type %s %s", name, typeText(u))
+		}
+		for _, m := range publicMethods(x.Type()) {
+			add("method %s.%s%s", name, m.Obj().Name(), typeText(m.Type()))
 		}
 	}
-	return all
+	return lines
 }
 
 // typeText formats a type for api.txt. It omits parameter names, on which callers do not depend.
