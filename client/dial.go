@@ -47,6 +47,9 @@ func (c *Conn) Close() error {
 //
 // The address may also be that of a port forward or a TCP load balancer. Requests for nodes that cannot be reached at their own
 // addresses are relayed through it.
+//
+// Unsupported means that the cluster's data format is older than message.PreviousFormat. If its nodes are raising the format, Dial
+// waits for that.
 func Dial(ctx context.Context, address string) (*Conn, error) {
 	return DialWith(ctx, address, Options{})
 }
@@ -73,6 +76,11 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 	c.carrier.seeker = newSeeker(c)
 	if c.nodeStarting {
 		c.carrier.seeker.start()
+	}
+
+	if err := c.awaitFormat(ctx); err != nil {
+		_ = c.Close()
+		return nil, err
 	}
 	return c, nil
 }

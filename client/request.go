@@ -133,7 +133,8 @@ func (h *Heap) request(ctx context.Context, company message.CompanyID, m *messag
 	r.outcome.logged = m.Op.Logged()
 	// A company stores replies for deduplication, but may evict them. The request's age lets it refuse a retry whose first reply it
 	// may have evicted, instead of applying the request again.
-	r.timed = evicted.AtMostOnce(m.Op)
+	// UPGRADE is idempotent, and must reach nodes whose cluster has a format that refuses an age.
+	r.timed = evicted.AtMostOnce(m.Op) && m.Op != message.UPGRADE
 
 	m.Company = company
 	if r.timed && h.parent != nil { // the caller may have made earlier attempts under the same idempotency key
