@@ -49,8 +49,7 @@ func AccessOf(c *x509.Certificate) message.Access {
 func limitedURI(access message.Access) string { return Client.uri() + "/" + access.String() }
 
 // limitedIssuer returns the authority under a second name, with which it signs certificates of limited access (CERTS6).
-// Older nodes would give full access over HTTP to any certificate that names the authority itself. The second name is
-// derived from ca.crt, so hosts need no further file.
+// Issued certificates have that name, so it must not change. It is derived from ca.crt, so hosts need no further file.
 func limitedIssuer(authority *x509.Certificate) *x509.Certificate {
 	c := *authority
 	c.Subject = pkix.Name{CommonName: authority.Subject.CommonName + " for limited roles"}

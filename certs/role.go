@@ -128,14 +128,3 @@ func (r Role) check() error {
 	}
 	return message.Errorf(message.InvalidArgument, "invalid role %q: expected %s, %s, or node-0 to node-%d", string(r), Client, Launcher, message.MaxNodes-1)
 }
-
-// Deprecated: Use [NodeIDOf].
-func Whose(c *x509.Certificate) (message.NodeID, error) { return NodeIDOf(c) }
-
-// Deprecated: Use [IsLauncher].
-func Launches(c *x509.Certificate) bool { return IsLauncher(c) }
-
-// Deprecated: Use [LauncherIDOf].
-func WhoseAtLauncher(launcher message.NodeID) func(*x509.Certificate) (message.NodeID, error) {
-	return LauncherIDOf(launcher)
-}

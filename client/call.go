@@ -117,8 +117,7 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 		}
 		forgetCopy()
 		id := h.submit(to, m, func(a *message.Message, err error) {
-			// A node of an older release executes every copy, and may reply Busy because it is still working on the
-			// original. Ignore that reply.
+			// Busy refuses only this copy, because a queue is full. The original may still be answered.
 			var status message.Code
 			if err == nil {
 				status = a.Status

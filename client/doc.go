@@ -84,9 +84,7 @@
 //	Lead LeadAll ClearMaster SetReplicas Recover Failover TookOver
 //
 // The field Conn.Control starts and stops the nodes' processes and injects faults ([Control]). The methods of [ForNodes] serve
-// the cluster's own processes; programs need none of them. These names are deprecated:
-//
-//	LeadFreely ShutOut WhoWatches
+// the cluster's own processes; programs need none of them. LeadFreely is deprecated.
 //
 // # Time
 //
@@ -253,9 +251,10 @@
 // # Other files
 //
 //	heap.go, dial.go             Heap and its Config; Conn and its connections
+//	format.go                    the refusal of a cluster whose data format is too old
 //	directory.go, latency.go     the cached directory; the estimates from which timeouts are derived
 //	refresh.go                   fetches of a node's copy of the directory, which concurrent requests share
-//	detour.go                    further connections, on which lock renewals pass large messages on a slow link
+//	renewal_link.go              further connections, on which lock renewals pass large messages on a slow link
 //	call.go                      a message to one particular node, instead of a company's leader
 //	memory.go                    reads, writes and atomic operations
 //	allocations*.go              the list of allocations; the last known rows of an unavailable company

@@ -62,12 +62,3 @@ func (c caller) KnownLiars(ctx context.Context) []Liar {
 func (c caller) TakeReadCounts() (one, two uint64) {
 	return registers.TakeReadCounts(c.h.RegisterClient)
 }
-
-func (c caller) ListAllocations(
-	ctx context.Context,
-	id message.CompanyID,
-	from message.Addr,
-	limit int,
-) ([]message.Allocation, message.Addr, error) {
-	return c.h.tablePage(ctx, id, from, min(limit, tablePage))
-}

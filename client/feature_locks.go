@@ -13,7 +13,7 @@ func (h *Heap) bindLocks(from *Heap) {
 	if from != nil {
 		c.From = &from.LockClient
 	} else {
-		c.Detour = h.detourStore
+		c.RenewalStore = h.renewalStore
 	}
 	h.LockClient = locks.New(c)
 }

@@ -157,6 +157,6 @@ func (h *Heap) mayMatch(ctx context.Context, home message.CompanyID, only func(m
 		m.Value = 1 // list as few allocations as possible
 		m.Blocks = []message.Block{{Company: home}}
 		a, err := rpc.Ask(ctx, caller{h}, c.ID, m)
-		return err != nil || len(a.Blocks) == 0 || a.Blocks[0].Size > 0 // Size is that number; an older node returns no block
+		return err != nil || len(a.Blocks) == 0 || a.Blocks[0].Size > 0 // Size is that number
 	})
 }

@@ -102,7 +102,7 @@ func lacksSpace(a *message.Message) bool {
 }
 
 // referral returns the value of Message.Blocks that asks c to refer a request to a better company, or nil if there is no better
-// one. A cluster with an older data format ignores the field, so the client need not check the format.
+// one.
 func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) []message.Block {
 	to, ok := h.chooseCompany(scatter.Grouping(ctx), size, nil) // ok is false if no company seems to have the space
 	if to == c {

@@ -20,9 +20,9 @@ const (
 // It keeps searching until it finds a node that has finished starting. A node that is still starting may have old addresses for
 // the others, and the client would not notice that for as long as this node serves its requests.
 type seeker struct {
-	options Options
-	heap    *Heap
-	detour  detour // connects with the same options
+	options     Options
+	heap        *Heap
+	renewalLink renewalLink // connects with the same options
 
 	ctx     context.Context // ends with the Conn
 	cancel  context.CancelFunc
@@ -94,5 +94,5 @@ func (s *seeker) close() {
 	s.cancel()
 	s.mu.Unlock()
 	s.task.Wait()
-	s.detour.close()
+	s.renewalLink.close()
 }

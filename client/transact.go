@@ -218,7 +218,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 // fillVersions fills in the new versions of the keys that were set. Each company reports only the version of the last key that it
 // has set. Its earlier keys have the preceding numbers: if it has set three keys and reports 12, they have 10, 11 and 12.
 //
-// Without that report, as in data format 5, the key is read back. If its value has been changed since, its version is unknown.
+// Without that report, the key is read back. If its value has been changed since, its version is unknown.
 //
 // stored reports whether a repetition is sure to find the same versions. That takes a single company, whose stored reply to the
 // commit has the report, and items that depend on no read.

@@ -314,10 +314,8 @@ func TestLimits(t *testing.T) {
 	}
 	s := odd()
 	s.Companies[3].Allocations = 500
-	listed := mapsOf([]message.Allocation{{Address: message.CompanyID(3).Base() + 4096, Size: 1, State: message.Allocated}})
-	listed[3].BlocksOnly = true
-	text = DrawHeap(Heap{State: s, Maps: listed})
-	if !strings.Contains(text, "and 499 more that were not loaded; those of 1 company are unknown") || !strings.Contains(text, "1 of 500 allocations") {
+	text = DrawHeap(Heap{State: s})
+	if !strings.Contains(text, "more that were not loaded; those of 1 company are unknown") || !strings.Contains(text, "last reported: 500 allocations") {
 		t.Errorf("what was not read is not told:\n%s", text)
 	}
 }

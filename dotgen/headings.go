@@ -45,9 +45,6 @@ func heapTitle(sections []section) string {
 			allocations += s.Allocations
 			bytes += s.Total().BlockBytes
 			tableBytes += s.TableBytes
-			if s.BlocksOnly { // the listing of an older node may end before the last allocation
-				hidden += max(s.company.Allocations, s.Allocations) - s.Allocations
-			}
 			if s.Old {
 				old++
 			}
@@ -282,10 +279,6 @@ func (s *section) facts() []string {
 	}
 	if len(s.Ranges) > 0 {
 		facts = append(facts, "bar of "+short(s.bar.Length))
-	}
-	if s.BlocksOnly {
-		listed := fmt.Sprintf("%d of %d allocations", s.Allocations, max(s.Allocations, s.company.Allocations))
-		return append(facts, listed, "its node is too old to report free ranges and tables")
 	}
 
 	switch empty := len(s.Ranges) == 0 && s.TableBytes == 0; {

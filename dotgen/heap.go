@@ -62,7 +62,7 @@ func (s *section) changed(r *heapmap.Range) bool {
 
 // top returns the part of the bar after the last range, if it is known to be free and the company has capacity for a page.
 func (s *section) top() (heapmap.Range, bool) {
-	if len(s.ranges) == 0 || s.BlocksOnly {
+	if len(s.ranges) == 0 {
 		return heapmap.Range{}, false
 	}
 	start := s.ranges[len(s.ranges)-1].End()

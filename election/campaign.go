@@ -25,7 +25,7 @@ func isAutomaticHandover(cause string) bool {
 	return cause == Rebalance || cause == Shutdown || cause == SlowDisk
 }
 
-// The Values of an ELECTIONS request. A node of an older version ignores the value, and returns its tenures.
+// The Values of an ELECTIONS request.
 const (
 	AskTenures = 0
 	AskRecord  = 1

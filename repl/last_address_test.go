@@ -11,7 +11,7 @@ import (
 	"dmalloc/repl/internal/stub"
 )
 
-// freeingStub can free, and has the data format from before batches.
+// freeingStub can free.
 type freeingStub struct{ *stub.Cluster }
 
 func (f freeingStub) Free(_ context.Context, a message.Addr) error {
@@ -19,8 +19,11 @@ func (f freeingStub) Free(_ context.Context, a message.Addr) error {
 	return nil
 }
 
-func (freeingStub) ReadBatch(context.Context, []client.Range) error {
-	return message.Errorf(message.Unsupported, "no batches")
+func (f freeingStub) ReadBatch(_ context.Context, reads []client.Range) error {
+	for _, r := range reads {
+		copy(r.Data, f.Allocs[r.Address])
+	}
+	return nil
 }
 
 func TestAsksWhenAListingHasMovedTheLastAddress(t *testing.T) {

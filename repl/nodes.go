@@ -14,7 +14,7 @@ import (
 )
 
 // This file is the only place that knows how users may name nodes: as 1, as n1, or as `leader`. Before a command runs, resolveNodes
-// rewrites its node arguments as plain numbers, which is also the only spelling that launchers of earlier releases understand.
+// rewrites its node arguments as plain numbers.
 
 // leaderWord stands for the leader of the company that holds `_`.
 const leaderWord = "leader"

@@ -40,13 +40,6 @@ type Backend interface {
 	// ChooseHome makes Home return the first node that is alive, counting from ConnectedNode.
 	ChooseHome(alive func(message.NodeID) bool)
 
-	// ListAllocations returns one page of at most limit allocations of a company, starting at from, and the start of the next
-	// page, which is 0 after the last.
-	ListAllocations(
-		ctx context.Context, c message.CompanyID, from message.Addr, limit int,
-	) ([]message.Allocation, message.Addr, error)
-	// NamesOf is the method of client.Heap.
-	NamesOf(ctx context.Context, addresses []message.Addr) (map[message.Addr]string, error)
 	// ReportRuns has the home node report the small blocks that it has allocated locally, so that listings include them.
 	ReportRuns(ctx context.Context)
 	// KnownLiars returns the replicas of signed registers against which there is evidence.

@@ -15,22 +15,23 @@ import (
 	"dmalloc/message"
 )
 
-// Allocations are reread only if their company has changed, and the graph marks what could not be read. The nodes answer as
-// those of format 7's release do, which cannot report ranges.
+// Allocations are reread only if their company has changed, and the graph marks what could not be read.
 func TestGraphRereadsOnlyChangedCompanies(t *testing.T) {
 	var read, count atomic.Uint64
 	serves := func(m *message.Message) *message.Message {
 		a := m.Answer(message.Done, "")
 		if m.Op == message.SPACE {
-			a.Data = message.JSON(message.Layout{})
-		}
-		if m.Op == message.TABLE {
 			read.Add(1)
-			all := []message.Allocation{}
+			heap := heapmap.Map{Allocations: count.Load()}
 			for i := range count.Load() {
-				all = append(all, message.Allocation{Address: message.HeapBase + message.Addr(4096*(i+1)), Size: 100, State: message.Allocated})
+				heap.Ranges = append(heap.Ranges, heapmap.Range{
+					Address:  message.HeapBase + message.Addr(4096*(i+1)),
+					Length:   4096,
+					State:    message.Allocated,
+					Contents: heapmap.Contents{Blocks: 1, BlockBytes: 100},
+				})
 			}
-			a.Data = message.JSON(all)
+			a.Data = message.JSON(heap)
 		}
 		return a
 	}

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/block"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/dotgen"
 	"dmalloc/internal/core/observe/health"
@@ -250,33 +249,5 @@ func (ac AdminClient) readMap(ctx context.Context, id message.CompanyID, n messa
 	if err := json.Unmarshal(a.Data, m); err != nil {
 		return nil, err
 	}
-	if m.Ranges == nil { // compatibility: an older node does not know SpaceRanges
-		return ac.listBlocks(ctx, id)
-	}
 	return m, nil
-}
-
-// listBlocks makes a map from a company's first allocations, for a node that is too old to send one.
-func (ac AdminClient) listBlocks(ctx context.Context, id message.CompanyID) (*heapmap.Map, error) {
-	page, _, err := ac.backend.ListAllocations(ctx, id, id.Base(), heapmap.MaxRanges)
-	if err != nil {
-		return nil, err
-	}
-
-	addresses := make([]message.Addr, len(page))
-	for i, a := range page {
-		addresses[i] = a.Address
-	}
-	names, err := ac.backend.NamesOf(ctx, addresses)
-	m := &heapmap.Map{Allocations: uint64(len(page)), BlocksOnly: true} // such a map has no holes, tables or totals
-	for _, a := range page {
-		m.Ranges = append(m.Ranges, heapmap.Range{
-			Address:  a.Address,
-			Length:   block.Footprint(a.Size),
-			State:    a.State,
-			Name:     names[a.Address],
-			Contents: heapmap.Contents{Blocks: 1, BlockBytes: a.Size},
-		})
-	}
-	return m, err
 }

@@ -57,11 +57,7 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 	rpc.BroadcastMessage(ctx, ac.backend, m, func(n message.NodeID, reply *message.Message) {
 		silent = slices.DeleteFunc(silent, func(x message.NodeID) bool { return x == n })
 		var r election.Record
-		err := json.Unmarshal(reply.Data, &r)
-		if err != nil {
-			err = json.Unmarshal(reply.Data, &r.Tenures) // an older version sends only the tenures
-		}
-		if err == nil {
+		if json.Unmarshal(reply.Data, &r) == nil {
 			records = append(records, r)
 		}
 	})

@@ -33,7 +33,7 @@ type Company struct {
 	Moves   []Moving `json:"moves,omitempty"`
 	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
 	Stored uint64 `json:"stored,omitempty"`
-	// InTables is the part of Stored that keys and values take. Older nodes do not report it.
+	// InTables is the part of Stored that keys and values take.
 	InTables uint64 `json:"-"`
 	// Held is set while the company is under the injected fault `raft hold`.
 	Held bool `json:"held,omitempty"`

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -166,10 +165,6 @@ func (ac AdminClient) addProcessStates(ctx context.Context, all []raftlog.Replic
 func (ac AdminClient) askReplica(ctx context.Context, company message.CompanyID, q raftlog.Query, r *raftlog.Replica) {
 	reply, err := ac.backend.Call(ctx, r.Node, raftlog.Request(company, q), rpc.StatusTimeout)
 	if err != nil || reply.Status != message.Done {
-		return
-	}
-	if !bytes.HasPrefix(reply.Data, []byte("{")) { // an older node takes the request for a plain LOG, and returns a JSON array
-		r.State = raftlog.OldVersion
 		return
 	}
 

@@ -152,8 +152,8 @@ func (p *poller) pollNode(n message.NodeID) {
 }
 
 // pulse makes one long-poll request, and records the reply in p.reports. The node replies at once if its state is newer than
-// version seen, and otherwise after wait. The caller passes the returned version to the next call. If the node is busy or too old
-// to support PULSE, pulse falls back to STATUS and returns version 0.
+// version seen, and otherwise after wait. The caller passes the returned version to the next call. If the node is busy, pulse
+// falls back to STATUS and returns version 0.
 func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse message.Pulse, version uint64, err error) {
 	m := message.New(message.PULSE)
 	message.Set(m, message.PulseRequest{After: seen, WaitMS: uint64(wait.Milliseconds())})
@@ -179,7 +179,7 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 			localMS := time.Now().Add(-halfTrip).UnixMilli()
 			clock = health.Clock{AheadMS: pulse.TimeMS - localMS, WithinMS: halfTrip.Milliseconds() + 1}
 		}
-	case message.InvalidArgument, message.Unsupported, message.Busy:
+	case message.Busy:
 		pulse.NodeStatus, clock, err = p.admin.probeNode(p.ctx, n)
 	}
 

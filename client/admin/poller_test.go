@@ -19,12 +19,12 @@ func TestWatchRefetchesElections(t *testing.T) {
 		var elected atomic.Bool
 		nodes := fakeNodes{}
 		for id := range message.NodeID(3) {
-			old := healthyNode(id, threeNodes())
+			healthy := healthyNode(id, threeNodes())
 			nodes[id] = func(m *message.Message) *message.Message {
-				a := old(m)
+				a := healthy(m)
 				switch m.Op {
 				case message.PULSE:
-					return unknownOperation(m)
+					return tooManyPolls(m)
 				case message.ELECTIONS:
 					a.Data = message.JSON(tenures[:2])
 					if elected.Load() {
@@ -55,21 +55,21 @@ func TestWatchRefetchesElections(t *testing.T) {
 	})
 }
 
-// unknownOperation is an older program's reply to an operation that it does not support.
-func unknownOperation(m *message.Message) *message.Message {
-	return m.Answer(message.InvalidArgument, "there is no such operation")
+// tooManyPolls is the reply of a node that cannot hold another long poll.
+func tooManyPolls(m *message.Message) *message.Message {
+	return m.Answer(message.Busy, "too many polls")
 }
 
-// A node that does not support long polling is polled once a second, not as fast as it answers.
-func TestWatchThrottlesNodesWithoutPulse(t *testing.T) {
+// A node that refuses long polls is polled once a second, not as fast as it answers.
+func TestWatchThrottlesBusyNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		old, asked := healthyNode(0, threeNodes()), atomic.Int32{}
+		healthy, asked := healthyNode(0, threeNodes()), atomic.Int32{}
 		h, _ := open(t, fakeNodes{0: func(m *message.Message) *message.Message {
 			if m.Op == message.PULSE {
 				asked.Add(1)
-				return unknownOperation(m)
+				return tooManyPolls(m)
 			}
-			return old(m)
+			return healthy(m)
 		}})
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // on synctest's fake clock
 		defer cancel()

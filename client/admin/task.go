@@ -21,7 +21,7 @@ const stallTimeout = 20 * time.Second
 // errStalled is the error of a task whose node responds, but reports no progress.
 var errStalled = message.Errorf(message.Timeout, "the request has stopped making progress")
 
-// newTask returns the request that starts a task. An older node sends no reports of progress, only the result.
+// newTask returns the request that starts a task.
 func newTask(op message.Op) *message.Message {
 	m := message.New(op)
 	m.Token = rand.Uint64() | 1 // identifies the task; never 0

@@ -196,8 +196,7 @@ func (ac AdminClient) fetchChecksums(
 	m.Company = c
 	m.Index = index
 	message.Set(m, message.VerifyRequest{Level: level, WaitMS: applyWaitMS})
-	// Start the work. finishTask then polls for its result. The step timeout of ctx could be too short for this first request,
-	// because a node of an older release reports no progress.
+	// Start the work. finishTask then polls for its result.
 	reply, err := ac.backend.Call(ctx, node, m, stallTimeout)
 	reply, err = ac.finishTask(ctx, m, reply, err, observe)
 	if err == nil {

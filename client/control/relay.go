@@ -164,11 +164,6 @@ func mayHaveArrived(err error) bool {
 
 // NoLauncher returns the error for a request m in a cluster that has no launcher.
 func NoLauncher(m *message.Message) error {
-	if changesDirectory(m) { // a node with this version would have executed it
-		return message.Errorf(message.Unsupported,
-			"cannot %s: this cluster has no launcher, and its nodes run an older version of dmalloc that needs one; "+
-				"restart a node with the new version", describe(m))
-	}
 	return message.Errorf(message.Unsupported, "this cluster has no launcher, and only a launcher can %s%s", describe(m), alternative(m))
 }
 

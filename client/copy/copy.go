@@ -42,8 +42,6 @@ type Options struct {
 	Lazy bool
 	// Repair makes Open skip corrupt records instead of failing, and keep the original file with the suffix .damaged.
 	Repair bool
-	// Deprecated: Use Repair.
-	Mend bool
 }
 
 // Keeper is the storage of a copy. Open uses a file, and nodes store the copy of a namespace in their cluster. Its methods are
@@ -106,7 +104,7 @@ func Open(ctx context.Context, path string, up Upstream, o Options) (*Copy, erro
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	f, err := openFile(path, o.Repair || o.Mend)
+	f, err := openFile(path, o.Repair)
 	if err != nil {
 		return nil, err
 	}
@@ -204,9 +202,6 @@ func (c *Copy) lockDocument(name string) (unlock func()) {
 
 // MaxDocuments is the maximum number of documents in a copy.
 const MaxDocuments = 10_000
-
-// Deprecated: Use [MaxDocuments].
-const Most = MaxDocuments
 
 // Entry returns a new document entry with a random ID and signature. v is marshaled as JSON, and its members become the entry's.
 func Entry(v any) client.DocumentEntry {

@@ -101,7 +101,7 @@ func TestDamagedOutline(t *testing.T) {
 	if _, err := Open(t.Context(), path, h, Options{}); message.CodeOf(err) != message.Corrupt {
 		t.Errorf("opening: %v", err)
 	}
-	c, _ = openAt(t, path, h, Options{Mend: true}) // the former name of Repair must still work
+	c, _ = openAt(t, path, h, Options{Repair: true})
 	if mustSync(t, c); shows(t, c, "todo/0") != "first" {
 		t.Errorf("after the repair it shows %s", shows(t, c, "todo/0"))
 	}

@@ -329,7 +329,7 @@ func (e DocumentEvent) MarshalJSON() ([]byte, error) {
 	return t.encoded, nil
 }
 
-// escapeSeparators escapes U+2028 and U+2029, as encoding/json does. Older copies of client.js take them for line ends.
+// escapeSeparators escapes U+2028 and U+2029, as encoding/json does, because JavaScript may take them for line ends.
 func escapeSeparators(b []byte) []byte {
 	for _, s := range [][2]string{{"\u2028", `\u2028`}, {"\u2029", `\u2029`}} {
 		if bytes.Contains(b, []byte(s[0])) {
@@ -481,11 +481,3 @@ func (dc *DocumentClient) ListWatchers(ctx context.Context, name string) (all []
 	}
 	return all, ctx.Err()
 }
-
-// Deprecated: Use [DocumentClient.ListWatchers].
-func (dc *DocumentClient) WhoWatches(ctx context.Context, name string) ([]DocumentWatchers, error) {
-	return dc.ListWatchers(ctx, name)
-}
-
-// Deprecated: Use [DocumentRolledBack].
-const DocumentFell = DocumentRolledBack

@@ -29,8 +29,8 @@ type Config struct {
 	Watches *keywatch.Hub
 	Uptime  func() time.Duration // nil means the machine's
 	From    *LockClient          // of the Heap that this one is derived from, or nil
-	// Detour returns a store with connections of its own while requests to Store wait for a slow link, and otherwise nil. It may be nil.
-	Detour func() *kv.Store
+	// RenewalStore returns a store with connections of its own while requests to Store wait for a slow link, and otherwise nil. It may be nil.
+	RenewalStore func() *kv.Store
 }
 
 // New returns the LockClient of a Heap.
@@ -39,12 +39,12 @@ func New(c Config) LockClient {
 		return LockClient{c.Store, c.From.shared}
 	}
 	s := &shared{
-		store:   c.Store,
-		detour:  c.Detour,
-		watches: c.Watches,
-		uptime:  c.Uptime,
-		queues:  map[string]*queue{},
-		handles: map[*Handle]struct{}{},
+		store:        c.Store,
+		renewalStore: c.RenewalStore,
+		watches:      c.Watches,
+		uptime:       c.Uptime,
+		queues:       map[string]*queue{},
+		handles:      map[*Handle]struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.open, s.interrupt = context.WithCancel(s.ctx)
@@ -53,10 +53,10 @@ func New(c Config) LockClient {
 
 // shared is the state that a client shares with the clients derived from it.
 type shared struct {
-	store   *kv.Store // without an idempotency key
-	detour  func() *kv.Store
-	watches *keywatch.Hub
-	uptime  boottime.Source // a clock that keeps running while the machine is suspended
+	store        *kv.Store // without an idempotency key
+	renewalStore func() *kv.Store
+	watches      *keywatch.Hub
+	uptime       boottime.Source // a clock that keeps running while the machine is suspended
 
 	// Close works in two stages. It first calls interrupt, with mu held. That ends the context open, and with it the calls in
 	// progress. Cleanups then go on under ctx, until Close calls cancel.

@@ -52,7 +52,7 @@ func clusterKeys(d *message.Directory) (*translog.Keys, error) {
 		}
 	}
 	if len(k.Public) == 0 {
-		return nil, message.Errorf(message.Unsupported, "the nodes of this cluster have no receipt signing keys yet; run `upgrade`, and each node creates its key at its next start")
+		return nil, message.Errorf(message.Unsupported, "the nodes of this cluster have no receipt signing keys yet; restart them one at a time, because each node creates its key when it starts")
 	}
 
 	// List the companies whose majority differs from the usual one.

@@ -187,38 +187,3 @@ func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value 
 	err := run.run(ctx, registers.NewWrite(run.call(), rc.shared.writer, run.number, value))
 	return run.op.Result().Tag, err
 }
-
-// Coordinate answers a REGTAG, REGGET, REGPUT or REGLIST by running a whole operation on the register's replicas. Nodes call it
-// for older clients, which do not know how replicas are spread over zones and hosts, and so would ask the wrong ones.
-func Coordinate(ctx context.Context, rc RegisterClient, m *message.Message) (*message.Message, error) {
-	a := m.Answer(message.Done, "")
-	a.SetReplica(m.RegisterEpoch(), m.Incarnation()) // echo them, so that the client accepts the reply as that replica's
-	if m.Op == message.REGLIST {
-		all, err := rc.addresses(ctx, m.Register().Address, listPage)
-		rows := make([]Entry, len(all))
-		for i, address := range all {
-			rows[i].Address = address
-		}
-		a.Data = message.JSON(rows)
-		return a, err
-	}
-
-	if m.Op == message.REGPUT {
-		run := rc.newCoordinator(m.Register())
-		defer run.close()
-		a.SetTag(m.Tag())
-		return a, run.run(ctx, registers.NewWriteWithTag(run.call(), m.Tag(), m.Data))
-	}
-
-	// REGTAG and REGGET both become a read.
-	got, err := Read(ctx, rc, m.Register())
-	if err != nil && message.CodeOf(err) != message.NotWritten {
-		return nil, err
-	}
-	a.SetTag(got.Tag)
-	a.Size = uint64(len(got.Value))
-	if m.Op == message.REGGET && a.Size <= m.Size { // m.Size is the largest value that the client wants
-		a.Data = got.Value
-	}
-	return a, nil
-}

@@ -149,8 +149,3 @@ func (rc RegisterClient) fence(ctx context.Context, config message.Registers) ma
 	}
 	return acked
 }
-
-// Deprecated: Use [RegisterClient.BanWriter].
-func (rc RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) error {
-	return rc.BanWriter(ctx, key)
-}

@@ -150,6 +150,3 @@ func (sc SnapshotClient) checkCopies(
 	}
 	return reports, silent, failed
 }
-
-// Deprecated: Use [CheckResult.Repaired].
-func (c CheckResult) Mended() uint64 { return c.Repaired() }

@@ -62,7 +62,9 @@ func TestUnknownIsNotZero(t *testing.T) {
 		`"copies":2,"wanted":3,"alone":7,"unanswered":1}`:                       {has, has, nil},
 		`"copies":-1,"wanted":3,"alone":9,"unanswered":1,"alone_unknown":true}`: {lacks, lacks, nil},
 	} {
-		if got := string(message.JSON(summarizeCopies(d, inventory)[0])); !strings.HasSuffix(got, want) {
+		status := summarizeCopies(d, inventory)[0]
+		status.TotalSize = nil // TestTotalSizeIsNeverAGuess covers it
+		if got := string(message.JSON(status)); !strings.HasSuffix(got, want) {
 			t.Errorf("got %s, want it to end with %s", got, want)
 		}
 	}

@@ -173,7 +173,7 @@ type importer struct {
 type recorded struct {
 	Imported
 	Generations uint64 `json:"generations"` // Directory.Generations at the import; every restore or recovery increases it
-	Counted     bool   `json:"counted"`     // Replaced is known; older versions did not record it
+	Counted     bool   `json:"counted"`     // Replaced is known; a result that was stored by an old release lacks it
 }
 
 // imported returns the result for the caller.

@@ -468,7 +468,6 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) error {
 	cfg.Companies = max(0, len(d.Companies)-1) // without the directory
 	cfg.Replicas = ring.CompanyFactor(d)
 	cfg.WriteBack = d.Settings.WriteBack
-	cfg.Format = d.Format()
 	cfg.AcksAll = d.Settings.Acks == "all"
 	cfg.Relayed = len(d.Settings.Topology) > 0 // some messages pass through other nodes
 	// The drill must stay within what both the companies and the registers tolerate. Liars is how many nodes may lie.

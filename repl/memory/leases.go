@@ -117,10 +117,10 @@ func (a allocationRow) nameText() string {
 	return a.Name
 }
 
-// missingLeasesNote explains why `t` omits leases. It returns "" if the nodes do not support leases.
+// missingLeasesNote explains why `t` omits leases. It returns "" if why is nil.
 func missingLeasesNote(why error) string {
 	switch {
-	case why == nil || message.CodeOf(why) == message.Unsupported:
+	case why == nil:
 		return ""
 	case errors.Is(why, context.DeadlineExceeded) || message.CodeOf(why) == message.Timeout:
 		return "; some leases are not shown: a company did not respond in time"

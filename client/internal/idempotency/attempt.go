@@ -66,8 +66,8 @@ func (a Attempt) Ageless() bool {
 func (a Attempt) At(now time.Time) message.Attempt {
 	switch {
 	case a.initial == message.Attempt{}:
-		// There is nothing to state, but the result must not be empty. Clients before format 7 send no metadata even under a key,
-		// so a node may mistake an empty one for theirs, and treat the request as keyed. Any ID prevents that.
+		// There is nothing to state, but the result must not be empty. A node of the previous release may treat a request
+		// without any metadata as keyed. Any ID prevents that.
 		return message.Attempt{ID: 1}
 	case a.initial.Age == 0: // a first attempt, or one of unknown age
 		return a.initial

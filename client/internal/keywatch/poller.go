@@ -254,7 +254,7 @@ func changeOf(r *message.FeedRow, a *message.Message, now time.Time) *fanout.Cha
 	}
 
 	// In a feed of keys, Edit has the value, and NowMS is the clock by which its deadline counts. They are missing if the owner had
-	// not been asked for values yet, or runs an older release that sends none.
+	// not been asked for values yet.
 	v, ok := message.ParseFeedValue(r.Edit)
 	if !ok || a.FeedReply().NowMS == 0 {
 		c.Partial = true // a watch reads the value itself

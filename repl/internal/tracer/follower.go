@@ -19,7 +19,7 @@ type follower struct {
 	live        bool          // it answered the last request
 	interrupted bool          // it has been recording for only part of the command, and not because it restarted
 	missed      uint64        // events that the node dropped before they were fetched
-	refusal     message.Code  // the error with which it refuses to record; Done, the zero value, if it has not refused
+	forbidden   bool          // it refuses to record for a client without the admin role
 
 	direct      Asker // a connection straight to the node, for a cluster whose topology routes through other nodes; nil if there is none
 	closeDirect func()
@@ -27,7 +27,7 @@ type follower struct {
 
 // poll fetches a node's new events.
 func (t *Tracer) poll(ctx context.Context, f *follower) {
-	if f.refusal != message.Done {
+	if f.forbidden {
 		return
 	}
 
@@ -36,11 +36,7 @@ func (t *Tracer) poll(ctx context.Context, f *follower) {
 		sent := t.now()
 		b, err := t.fetch(ctx, f)
 		if err != nil {
-			code := message.CodeOf(err)
-			permanent := code == message.Forbidden || code == message.Unsupported || code == message.InvalidArgument
-			if permanent {
-				f.refusal = code
-			}
+			f.forbidden = message.CodeOf(err) == message.Forbidden
 			f.live = false
 			return
 		}
@@ -118,10 +114,8 @@ func (f *follower) lane(shellHost string, beginUS int64) trace.Lane {
 // gap returns a format string that says which of the node's events are missing, with %s for its name. It returns "" if none are.
 func (f *follower) gap() string {
 	switch {
-	case f.refusal == message.Forbidden:
+	case f.forbidden:
 		return "the events of %s are missing: recording needs the admin role"
-	case f.refusal != message.Done:
-		return "the events of %s are missing: recording needs a newer version of dmalloc there"
 	case !f.answered:
 		return "the events of %s are missing: down or unreachable"
 	case !f.live:

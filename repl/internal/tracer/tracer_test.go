@@ -25,9 +25,7 @@ func (r remote) Ask(ctx context.Context, n message.NodeID, m *message.Message) (
 	switch n {
 	case 1:
 		return nil, message.Errorf(message.Forbidden, "")
-	case 2:
-		return nil, message.Errorf(message.InvalidArgument, "unknown operation")
-	case 3:
+	case 2, 3:
 		return nil, message.Errorf(message.Unavailable, "")
 	case 4: // paused
 		<-ctx.Done()
@@ -69,7 +67,7 @@ func TestOtherClocksAndMissingNodes(t *testing.T) {
 			t.Errorf("missing: %v", got.Missing)
 		}
 		notes := strings.Join(got.Notes, "\n")
-		for _, want := range []string{"estimates (±2.001 ms)", "n1 are missing: recording needs the admin role", "n2 are missing: recording needs a newer version", "n3, n4 are missing: down"} {
+		for _, want := range []string{"estimates (±2.001 ms)", "n1 are missing: recording needs the admin role", "n2, n3, n4 are missing: down"} {
 			if !strings.Contains(notes, want) {
 				t.Errorf("no %q in\n%s", want, notes)
 			}

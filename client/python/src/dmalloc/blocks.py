@@ -190,7 +190,7 @@ def allocate(transport: Transport, size: int, name: str | None = None, acks: str
 
 
 def create(transport: Transport, name: str, size: int, acks: str | None) -> Block:
-    """Like PUT /v1/allocations/NAME, which older nodes lack, and whose idempotency key rules out a large block."""
+    """Like PUT /v1/allocations/NAME, whose idempotency key rules out a large block."""
     no_space, deadline = None, time.monotonic() + transport.timeout
     for races in itertools.count():
         with suppress(NotAllocated, AlreadyFree):
@@ -201,7 +201,7 @@ def create(transport: Transport, name: str, size: int, acks: str | None) -> Bloc
         try:
             block = allocate(transport, size, name, acks)
         except Taken:
-            if time.monotonic() >= deadline:  # in old data formats, a name can outlive its block
+            if time.monotonic() >= deadline:  # others keep creating and freeing the block
                 raise
             transport.pool.sleep(backoff(races, first=0.002))
         except OutOfMemory as error:  # a concurrent creator may have taken the space

@@ -8,18 +8,18 @@ import (
 	"dmalloc/message"
 )
 
-// detour is a second set of connections to the cluster, for the renewals of locks. A connection keeps its order, so on a slow link a
+// renewalLink is a second set of connections to the cluster, for the renewals of locks. A connection keeps its order, so on a slow link a
 // renewal could wait for a large request or reply until its lock has expired. A connection of its own gets a share of the link at once.
 //
 // A client that never meets a slow link never opens it.
-type detour struct {
+type renewalLink struct {
 	mu     sync.Mutex // guards what follows
 	conn   *Conn      // nil until it is needed
 	closed bool
 }
 
-// detourStore returns the store that sends through the detour, or nil if no request of h has to wait for a slow link.
-func (h *Heap) detourStore() *kv.Store {
+// renewalStore returns the store that sends through the renewal link, or nil if no request of h has to wait for a slow link.
+func (h *Heap) renewalStore() *kv.Store {
 	carrier, _ := h.cfg.Carrier.(*connCarrier)
 	if carrier == nil || carrier.seeker == nil { // Dial has not made this client
 		return nil
@@ -29,7 +29,7 @@ func (h *Heap) detourStore() *kv.Store {
 		return nil
 	}
 
-	c := carrier.seeker.detour.open(d, carrier.home, carrier.seeker.options)
+	c := carrier.seeker.renewalLink.open(d, carrier.home, carrier.seeker.options)
 	if c == nil {
 		return nil
 	}
@@ -37,8 +37,8 @@ func (h *Heap) detourStore() *kv.Store {
 	return &c.keys
 }
 
-// open returns the detour's client, or nil if there cannot be one. It sends nothing.
-func (t *detour) open(d *message.Directory, home message.NodeID, o Options) *Conn {
+// open returns the link's client, or nil if there cannot be one. It sends nothing.
+func (t *renewalLink) open(d *message.Directory, home message.NodeID, o Options) *Conn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.conn == nil && !t.closed {
@@ -47,7 +47,7 @@ func (t *detour) open(d *message.Directory, home message.NodeID, o Options) *Con
 	return t.conn
 }
 
-func (t *detour) close() {
+func (t *renewalLink) close() {
 	t.mu.Lock()
 	c := t.conn
 	t.conn = nil

@@ -55,7 +55,7 @@ func (h *Heap) newestCopy(
 		if err := answer.Err(); err != nil {
 			return err
 		}
-		page, err := h.decodeRows(id, answer) // compatibility: this fails for an older node, which sends its Layout
+		page, err := h.decodeRows(id, answer)
 		if err != nil {
 			return err
 		}
