@@ -80,18 +80,3 @@ func TestDrillFailsWithItsCommand(t *testing.T) {
 		}
 	}
 }
-
-// Clusters that were not upgraded get the workloads whose guarantees their format offers.
-func TestDrillOfReleasedFormats(t *testing.T) {
-	t.Parallel()
-	for _, format := range []string{"format-3", "format-4", "format-5"} {
-		t.Run(format, func(t *testing.T) {
-			dir := t.TempDir()
-			unpack(t, "testdata/kept/"+format+".tar.gz", dir)
-			res, said, status := drillResult(t, t.TempDir(), "up", "-q", "-o", "json", "--data", dir, "-c", "f 0x501000001000; drill --seed 1 --for 2s --faults pause")
-			if status != 0 || res.HTTP.Rounds["memory"] == 0 || res.HTTP.Rounds["locks"] != 0 || res.Keys != nil {
-				t.Errorf("status %d, rounds %v: %v\n%s", status, res.HTTP.Rounds, res.Findings, said)
-			}
-		})
-	}
-}

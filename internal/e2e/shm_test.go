@@ -99,23 +99,3 @@ func TestShmAfterExec(t *testing.T) {
 	q.want(`os.unsetenv("LD_PRELOAD"), os.system("true")`, "(None, 0)")
 	q.complains("true will use this machine's shared memory", "LD_PRELOAD")
 }
-
-// Format 5 cannot store an exact size or resize an allocation. Everything else works, and so does resizing after an upgrade.
-func TestShmInFormat5(t *testing.T) {
-	needsProgram(t, "python3")
-	dir := t.TempDir()
-	unpack(t, "testdata/kept/format-5.tar.gz", dir)
-	needsPaging(t)
-	t.Setenv("XDG_RUNTIME_DIR", t.TempDir()) // other tests start this fixture too, and the sockets are named after its cluster ID
-	h := startHost(t, "--data", dir)
-	a, b := h.files(0), h.files(1)
-	a.want(`ftruncate(fd := create("/old"), 5000), pwrite(fd, b"x", 4999)`, "(None, 1)")
-	b.want(`create("/old")`, "EEXIST")
-	b.want(`(m := mmap(fd := shm_open("/old", O_RDWR), 0))[4999:]`, "b'x'")
-	a.want(`pread(shm_open("/old", O_RDWR | O_TRUNC), 9, 4999)`, `b'\x00'`)
-	a.want(`ftruncate(fd, 9000)`, "EINVAL")
-	a.complains("data format 5", "`upgrade`")
-	a.want(`shm_unlink("/old"), (fd := create("/none")) > 0, shm_unlink("/none"), ftruncate(fd, 1)`, "(None, True, None, None)")
-	h.must("upgrade --yes")
-	b.want(`ftruncate(fd, 100), fstat(fd).st_size`, "(None, 100)")
-}

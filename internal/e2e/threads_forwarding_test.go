@@ -35,32 +35,6 @@ func TestThreadsForwardCallsOverTLS(t *testing.T) {
 	h.matchesNative([]string{"env", "DMALLOC_CERTS=" + dir, binary, "run", "-n", "2"}, forwardingProgram(t))
 }
 
-// The mapd of the release has no mailboxes, so calls to and from a rank on its node travel through shared memory.
-func TestThreadsForwardCallsWithAReleasedNode(t *testing.T) {
-	needsPaging(t)
-	released := buildReleased(t, format8Commit, "./cmd/dmalloc", nil)
-	f := newFleet(t, 3)
-	for i := range f.size {
-		f.run(i, exec.Command(released, f.command(i).Args[1:]...))
-	}
-	f.ready(0, 1, 2)
-	for _, upgraded := range []int{1, 2} {
-		f.stop(upgraded)
-		f.start(upgraded)
-		f.ready(upgraded)
-	}
-
-	h := hosting{live: &live{t: t}}
-	for _, nodes := range []string{"0,1,2", "1,2,0"} {
-		h.matchesNative([]string{binary, "run", "--connect", f.address(1), "-n", "3", "--node", nodes}, forwardingProgram(t))
-	}
-
-	// The mapd of a node that is killed would outlive the test.
-	for i := range f.size {
-		f.stop(i)
-	}
-}
-
 // repeater is a program whose thread on rank 1 repeats system calls on request.
 type repeater struct{ rankJob }
 

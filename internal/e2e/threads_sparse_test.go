@@ -114,7 +114,7 @@ func TestThreadsRunOutOfMemory(t *testing.T) {
 	}
 }
 
-// Without enough addresses for a sparse heap, a job gets the arenas that it gets in data format 8.
+// Without enough addresses for a sparse heap, a job gets arenas whose reserved memory counts as used.
 func TestThreadsRunWithFewAddresses(t *testing.T) {
 	h := host(t, "-n", "3")
 	run := append(withFewAddresses, binary, "run", "-n", "3")
