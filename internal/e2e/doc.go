@@ -5,7 +5,7 @@
 //
 // Build tags select the tests:
 //
-//	./test.sh ./internal/e2e                                 a few clusters, the README's session, and released snapshots
+//	./test.sh ./internal/e2e                                 a few clusters, the README's session, and some released data
 //	./test.sh -tags long ./internal/e2e -run TestScripts     the tag long adds most of the tests; all together take very long
 //	./test.sh -tags planted ./internal/e2e -run TestPlanted  drills and the matrix must find deliberate bugs
 //	./test.sh -tags soak ./internal/e2e -run TestSoak -timeout 0
@@ -21,7 +21,9 @@
 //	pages_*, tutorial*, lessons   the examples of the manual, which package manual finds
 //	program_*, shared_memory*,    programs whose memory is in the cluster
 //	threads*, ranks, shm
-//	released*, rolling_upgrade    the data, clients and nodes of earlier releases
+//	fixture*, readback            the data that every release has stored
+//	record*                       writes that data for a new release
+//	released_*, rolling_upgrade   the clients and nodes of earlier releases
 //	scenarios_*                   one table of failures, for the Go, Python and JavaScript clients
 //	planted*                      deliberate bugs
 //
@@ -39,7 +41,7 @@
 //
 //	script, long  shell sessions and their expected output
 //	drill         schedules of faults
-//	kept          data directories, snapshots and receipts that releases wrote; never regenerate them
+//	kept          data directories, snapshots and receipts that releases wrote (see TestRecord); never regenerate them
 //	released      a program that is built with the Go client of a release
 //	outside       a program that uses dmalloc from another module
 //	programs      C, C++, Python and shell programs that run on cluster memory

@@ -17,6 +17,9 @@ import (
 // binary is the program under test, which is built once for each run of the tests.
 var binary string
 
+// releaseToRecord replaces that program for TestRecord.
+var releaseToRecord = flag.String("record", "", "the absolute path of a released program, whose fixtures TestRecord writes")
+
 // roles are the programs that the test binary acts as, by the environment variable that selects each. A role gets the
 // variable's value, and returns the exit status.
 var roles = map[string]func(value string) int{}
@@ -32,7 +35,11 @@ func testMain(m *testing.M) int {
 
 	// The tests wait for much of their time, so run one more than there are processors. The flag -parallel overrides this.
 	_ = flag.Set("test.parallel", strconv.Itoa(runtime.GOMAXPROCS(0)+1))
+	flag.Parse()
 	if binary = os.Getenv(siteVariable); binary != "" || selectQuickTests() {
+		return m.Run()
+	}
+	if binary = *releaseToRecord; binary != "" {
 		return m.Run()
 	}
 

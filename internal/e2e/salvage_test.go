@@ -3,59 +3,86 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dmalloc/message"
 )
 
-// One node of each released format is enough. That of format 6 was killed, so its last entries are in its journal.
+// One node of each released format is enough. From format 6 on, node 2 was killed, so its last entries are in its journal.
 func TestSalvageReleasedFormats(t *testing.T) {
 	t.Parallel()
-	salvage := func(t *testing.T, format, node string) (file string) {
-		dir := t.TempDir()
-		unpack(t, "testdata/kept/format-"+format+".tar.gz", dir)
-		file = filepath.Join(t.TempDir(), "heap.snap")
-		expectOutput(t, []string{"snap", "salvage", file, "--data", dir}, "it has every replicated write")
-		expectOutput(t, []string{"snap", "salvage", file, "--data", filepath.Join(dir, node)}, "may be stale", "intact replicas: 1 of 3")
-		expectOutput(t, []string{"verify", file})
-		return file
+	withLaterChanges := func(expectData func(*testing.T, *live)) func(*testing.T, *live) {
+		return func(t *testing.T, l *live) {
+			expectLaterChanges(t, l)
+			expectData(t, l)
+		}
 	}
-	for _, format := range []string{"3", "4"} {
-		t.Run(format, func(t *testing.T) {
-			expectOutput(t, []string{"up", "-q", "-n", "3", "--restore", salvage(t, format, "node-0"), "-c",
-				"r 0x500000001000 11; r 0x500000001070 6; r 0x5010001ffffe 4; reg r 1; reg r 18446744073709551615; add 0x500000001010 0"},
-				"hello world", "second", "span", "a register", "the last one", "42")
+	for _, c := range []struct {
+		format     int
+		node       string // empty if all are needed
+		expectData func(*testing.T, *live)
+	}{
+		{3, "node-0", expectFormat3Data},
+		{4, "node-0", expectFormat3Data},
+		{5, "node-0", expectFormat5Cluster},
+		{6, "node-2", withLaterChanges(expectFormat6Data)},
+		{7, "", withLaterChanges(expectFormat7Data)}, // its registers have one replica each
+		{8, "node-2", withLaterChanges(expectFormat8Data)},
+		{9, "node-2", expectFormat9Salvage},
+	} {
+		t.Run(fmt.Sprint(c.format), func(t *testing.T) {
+			dir, file := t.TempDir(), filepath.Join(t.TempDir(), "heap.snap")
+			unpack(t, stoppedFixture(c.format)+".tar.gz", dir)
+			expectOutput(t, []string{"snap", "salvage", file, "--data", dir}, "it has every replicated write")
+			if c.node != "" {
+				expectOutput(t, []string{"snap", "salvage", file, "--data", filepath.Join(dir, c.node)}, "may be stale", "intact replicas: 1 of 3")
+			}
+			expectOutput(t, []string{"verify", file})
+
+			l := start(t, "-n", "3", "--memory", "24MiB", "--restore", file)
+			c.expectData(t, l)
+			l.must("verify")
 		})
 	}
-	t.Run("5", func(t *testing.T) {
-		expectReleasedData(t, "kv get accounts bob; reg r 1", "-n", "3", "--restore", salvage(t, "5", "node-0"))
-	})
-	t.Run("6", func(t *testing.T) {
-		l := start(t, "-n", "3", "--memory", "24MiB", "--restore", salvage(t, "6", "node-2"))
-		expectLaterChanges(t, l)
-		expectFormat6Data(t, l)
-	})
-	t.Run("7", func(t *testing.T) { // from all nodes, because its registers have one replica each
-		dir, file := t.TempDir(), filepath.Join(t.TempDir(), "heap.snap")
-		unpack(t, format7+".tar.gz", dir)
-		expectOutput(t, []string{"snap", "salvage", file, "--data", dir}, "it has every replicated write")
-		l := start(t, "-n", "3", "--memory", "24MiB", "--restore", file)
-		expectLaterChanges(t, l)
-		expectFormat7Data(t, l)
-	})
-	t.Run("8", func(t *testing.T) {
-		l := start(t, "-n", "3", "--memory", "24MiB", "--restore", salvage(t, "8", "node-2"))
-		expectLaterChanges(t, l)
-		expectFormat8Data(t, l)
-	})
+}
+
+// expectFormat9Salvage undoes what the released cluster stored after its snapshot. Like that snapshot, a salvage omits the heaps of jobs.
+func expectFormat9Salvage(t *testing.T, l *live) {
+	t.Helper()
+	expectRegister(t, l.dial(0), 2, "later")
+	l.must("reg w 2 register 2")
+	l.must("kv rm new-stock later")
+	expectFormat9Snapshot(t, l)
+}
+
+// A salvage replays the logs by the rules of their format, and resolves the prepared transactions.
+func TestSalvageKilledClusters(t *testing.T) {
+	t.Parallel()
+	for format := message.OldestFormat; format <= message.PreviousFormat; format++ {
+		t.Run(fmt.Sprint(format), func(t *testing.T) {
+			dir, file := t.TempDir(), filepath.Join(t.TempDir(), "heap.snap")
+			unpack(t, killedFixture(format)+".tar.gz", dir)
+			expectOutput(t, []string{"snap", "salvage", file, "--data", dir})
+
+			l := start(t, "-n", "3", "--memory", "24MiB", "--restore", file)
+			if format == 8 { // a salvage takes the registers as they are stored, and does not complete their interrupted restore
+				expectRegister(t, l.dial(0), 2, "later")
+				l.must("reg w 2 register 2")
+			}
+			expectFacts(t, l, format, loadReadback(t, killedFixture(format)).AtEnd)
+		})
+	}
 }
 
 func TestSalvageRefusals(t *testing.T) {
 	t.Parallel()
 	dir, out := t.TempDir(), t.TempDir()
-	unpack(t, "testdata/kept/format-5.tar.gz", dir)
+	unpack(t, stoppedFixture(5)+".tar.gz", dir)
 	file := filepath.Join(out, "heap.snap")
 	for want, args := range map[string][]string{
 		"inside the data directory": {filepath.Join(dir, "node-0", "heap.snap"), "--data", dir},

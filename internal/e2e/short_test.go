@@ -14,7 +14,6 @@ var quickTests = []string{"TestPagesOutputMatches", "TestQuickTestsExist"}
 
 // selectQuickTests restricts a run with -short to quickTests, and reports whether it did. An explicit -run has priority.
 func selectQuickTests() bool {
-	flag.Parse()
 	run := flag.Lookup("test.run").Value
 	if !testing.Short() || run.String() != "" {
 		return false

@@ -21,10 +21,7 @@ import (
 //
 // The snapshot, the later changes, the receipt, the offline copy and the shutdown are as for format 6. No log has a WIDEN,
 // which only sustained overload causes.
-const (
-	format7         = "testdata/kept/format-7"
-	format7Snapshot = "a337e314"
-)
+const format7Snapshot = "a337e314"
 
 var format7Generations = []struct {
 	prefix      string
@@ -70,15 +67,11 @@ func expectFormat7Data(t *testing.T, l *live) {
 			t.Errorf("the table %s-dropped is back (error %v)", p, err)
 		}
 	}
-	l.must("verify")
 }
 
-func TestFormat7SnapshotFile(t *testing.T) {
-	t.Parallel()
-	expectFormat7Data(t, restoreFixture(t, format7, format7Snapshot))
-}
-
-func TestFormat7Receipt(t *testing.T) {
-	t.Parallel()
-	expectOutput(t, []string{"verify", format7 + ".tlog-proof", "--keys", format7 + ".keys"}, "write of 6 bytes")
+// expectFormat7Snapshot reads a cluster that has restored the snapshot.
+func expectFormat7Snapshot(t *testing.T, l *live) {
+	t.Helper()
+	expectFormat7Data(t, l)
+	expectMissing(t, l, "kv get new-stock later")
 }

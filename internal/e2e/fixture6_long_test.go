@@ -9,9 +9,9 @@ import (
 	"dmalloc/client"
 )
 
-func TestFormat6DataDirectory(t *testing.T) {
-	t.Parallel()
-	l := startFixture(t, format6)
+// expectFormat6Cluster reads everything that the released cluster stored.
+func expectFormat6Cluster(t *testing.T, l *live) {
+	t.Helper()
 	ctx, heap := t.Context(), l.dial(0)
 	expectLaterChanges(t, l)
 	expectFormat6Data(t, l)
@@ -40,12 +40,4 @@ func TestFormat6DataDirectory(t *testing.T) {
 		}
 	}
 
-	expectSameKeys(t, l, format6)
-	changeAndRestore(t, l, "old-first", format6Snapshot)
-	expectFormat6Data(t, l)
-}
-
-func TestFormat6OfflineCopy(t *testing.T) {
-	t.Parallel()
-	expectOfflineEdit(t, format6, "new-todo/groceries", 2)
 }

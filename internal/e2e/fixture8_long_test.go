@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -17,9 +16,9 @@ import (
 // format8VersionFloor was set by the drop of the table new-dropped.
 const format8VersionFloor uint64 = 2199023256018
 
-func TestFormat8DataDirectory(t *testing.T) {
-	t.Parallel()
-	l := startFixture(t, format8)
+// expectFormat8Cluster reads everything that the released cluster stored.
+func expectFormat8Cluster(t *testing.T, l *live) {
+	t.Helper()
 	heap := l.dial(0)
 	d, err := heap.Decided(t.Context())
 	if err != nil {
@@ -32,10 +31,6 @@ func TestFormat8DataDirectory(t *testing.T) {
 		expectFormat8Retries(t, "http://"+d.Nodes[0].HTTP, g)
 	}
 	expectLaterChanges(t, l)
-	expectFormat8Data(t, l)
-	expectSameKeys(t, l, format8)
-
-	changeAndRestore(t, l, "old-config", format8Snapshot)
 	expectFormat8Data(t, l)
 }
 
@@ -77,19 +72,14 @@ func expectFormat8Directory(t *testing.T, d *message.Directory) {
 func expectScratchMapping(t *testing.T, heap *client.Heap, address message.Addr) {
 	t.Helper()
 	company, _ := address.Company()
-	reply, err := heap.Forward(t.Context(), company, message.New(message.MAPS))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var mappings []message.Mapping
-	err = json.Unmarshal(reply.Data, &mappings)
-	if err != nil || len(mappings) != 1 {
-		t.Fatalf("company %d has the mappings %s (error %v), want one", company, reply.Data, err)
+	mappings := mappingsOf(t, heap, company)
+	if len(mappings) != 1 {
+		t.Fatalf("company %d has the mappings %s, want one", company, message.JSON(mappings))
 	}
 
 	x := mappings[0]
 	if x.Address != address || x.Size != 64<<10 || x.Reserve != 1<<20 {
-		t.Errorf("company %d has the mapping %s, want 64 KiB at %s with a reserve of 1 MiB", company, reply.Data, address)
+		t.Errorf("company %d has the mapping %s, want 64 KiB at %s with a reserve of 1 MiB", company, message.JSON(x), address)
 	}
 }
 
@@ -97,19 +87,14 @@ func expectScratchMapping(t *testing.T, heap *client.Heap, address message.Addr)
 func expectFormat8Retries(t *testing.T, node string, g format8Generation) {
 	t.Helper()
 	header := http.Header{"Idempotency-Key": {g.prefix + "-allocation"}}
-	got := retryKeyed(t, "POST", node+"/v1/malloc", fmt.Sprintf(`{"size":%d}`, g.referredSize), header)
+	got := keyedRequest(t, "POST", node+"/v1/malloc", fmt.Sprintf(`{"size":%d}`, g.referredSize), header).body
 	if !strings.Contains(got, g.referred.String()) {
 		t.Errorf("the retry of the %s allocation got %s, want the address %s", g.prefix, got, g.referred)
 	}
 
 	header = http.Header{"Idempotency-Key": {g.prefix + "-document"}, "If-None-Match": {"*"}}
-	got = retryKeyed(t, "PUT", node+"/v1/documents/"+g.prefix+"-todo/once", `{"entries":[{"text":"created"}]}`, header)
+	got = keyedRequest(t, "PUT", node+"/v1/documents/"+g.prefix+"-todo/once", `{"entries":[{"text":"created"}]}`, header).body
 	if !strings.Contains(got, `"rev":"`+g.onceRev+`"`) {
 		t.Errorf("the retry that creates %s-todo/once got %s, want revision %s", g.prefix, got, g.onceRev)
 	}
-}
-
-func TestFormat8OfflineCopy(t *testing.T) {
-	t.Parallel()
-	expectOfflineEdit(t, format8, "new-todo/groceries", 2)
 }

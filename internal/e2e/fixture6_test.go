@@ -24,10 +24,7 @@ import (
 // The names n0000 to n1029 are in the Raft snapshots, too. After the snapshot format-6.snap, new-stock/later was added and
 // register 2 was overwritten. Node 2 was killed before the shutdown, so its journal has records and its logs have preallocated
 // space. format-6.copy is an offline copy of new-todo/groceries with one edit that was not sent.
-const (
-	format6         = "testdata/kept/format-6"
-	format6Snapshot = "510b2a7c"
-)
+const format6Snapshot = "510b2a7c"
 
 var format6Generations = []struct {
 	prefix                    string
@@ -73,15 +70,11 @@ func expectFormat6Data(t *testing.T, l *live) {
 	if names, err := heap.Names(ctx); err != nil || len(names) != 1030+8 {
 		t.Errorf("%d names are listed (error %v), want 1038", len(names), err)
 	}
-	l.must("verify")
 }
 
-func TestFormat6SnapshotFile(t *testing.T) {
-	t.Parallel()
-	expectFormat6Data(t, restoreFixture(t, format6, format6Snapshot))
-}
-
-func TestFormat6Receipt(t *testing.T) {
-	t.Parallel()
-	expectOutput(t, []string{"verify", format6 + ".tlog-proof", "--keys", format6 + ".keys"}, "write of 6 bytes")
+// expectFormat6Snapshot reads a cluster that has restored the snapshot.
+func expectFormat6Snapshot(t *testing.T, l *live) {
+	t.Helper()
+	expectFormat6Data(t, l)
+	expectMissing(t, l, "kv get new-stock later")
 }

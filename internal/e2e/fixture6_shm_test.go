@@ -15,7 +15,7 @@ func TestFormat6SharedMemory(t *testing.T) {
 	needsProgram(t, "python3")
 	needsPaging(t)
 	dir := t.TempDir()
-	unpack(t, format6+".tar.gz", dir)
+	unpack(t, stoppedFixture(6)+".tar.gz", dir)
 	// Other tests start this fixture too, and the sockets are named after its cluster ID. A service keeps its own apart.
 	sockets := t.TempDir()
 	t.Setenv("XDG_RUNTIME_DIR", sockets)

@@ -26,10 +26,7 @@ import (
 //
 // The snapshot, the later changes, the receipt, the offline copy and the shutdown are as for format 6. The fixture has no evicted
 // replies, preallocated runs, locks or recovered companies, and no restore was interrupted.
-const (
-	format8         = "testdata/kept/format-8"
-	format8Snapshot = "1b9d0fd3"
-)
+const format8Snapshot = "1b9d0fd3"
 
 type format8Generation struct {
 	prefix       string
@@ -84,7 +81,6 @@ func expectFormat8Data(t *testing.T, l *live) {
 			t.Errorf("reading the dropped table %s-dropped got %v, want missing", g.prefix, err)
 		}
 	}
-	l.must("verify")
 }
 
 // expectCompactedTable reads the values that compaction has moved.
@@ -105,10 +101,11 @@ func expectCompactedTable(t *testing.T, heap *client.Heap, table string) {
 	}
 }
 
-func TestFormat8SnapshotFile(t *testing.T) {
-	t.Parallel()
-	l := restoreFixture(t, format8, format8Snapshot)
+// expectFormat8Snapshot reads a cluster that has restored the snapshot.
+func expectFormat8Snapshot(t *testing.T, l *live) {
+	t.Helper()
 	expectFormat8Data(t, l)
+	expectMissing(t, l, "kv get new-stock later")
 
 	heap := l.dial(0)
 	for _, g := range format8Generations {
@@ -117,9 +114,4 @@ func TestFormat8SnapshotFile(t *testing.T) {
 			t.Errorf("Lookup(%s) = %v, want not_allocated, because a snapshot omits scratch mappings", g.scratch, err)
 		}
 	}
-}
-
-func TestFormat8Receipt(t *testing.T) {
-	t.Parallel()
-	expectOutput(t, []string{"verify", format8 + ".tlog-proof", "--keys", format8 + ".keys"}, "write of 6 bytes")
 }
