@@ -29,27 +29,22 @@ const (
 // return registers that have no value yet. It asks enough replicas of each shard to intersect every write quorum, and does
 // not wait for the others. If too few answer, it returns what they listed, with Unavailable.
 func Addresses(ctx context.Context, rc RegisterClient) ([]uint64, error) {
-	return rc.addresses(ctx, 0, math.MaxInt)
-}
-
-// addresses is like Addresses, but returns at most limit, starting at from.
-func (rc RegisterClient) addresses(ctx context.Context, from uint64, limit int) ([]uint64, error) {
 	for try := 1; ; try++ {
 		d, err := rc.backend.Decided(ctx)
 		if err != nil {
 			return nil, err
 		}
-		all, err := rc.listQuorums(ctx, d, from, limit)
+		all, err := rc.listQuorums(ctx, d)
 		retry := message.CodeOf(err) == message.Stale && try != maxListAttempts
 		if !retry || !wait.Sleep(ctx, time.Duration(try)*listRetry) {
-			return all[:min(len(all), limit)], err
+			return all, err
 		}
 	}
 }
 
 // listQuorums merges the lists of the members. While registers move, the old members suffice, because every write still
 // needs a quorum of them. Stale means that the configuration has changed.
-func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, from uint64, limit int) ([]uint64, error) {
+func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) ([]uint64, error) {
 	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -68,7 +63,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, 
 	lists := make(chan list, len(config.Members))
 	for _, m := range config.Members {
 		go func() { // ends with asking; lists has space for every result
-			addresses, err := rc.listMember(asking, m, config.Epoch, from, limit)
+			addresses, err := rc.listMember(asking, m, config.Epoch)
 			lists <- list{member: m, addresses: addresses, err: err}
 		}()
 	}
@@ -113,12 +108,8 @@ var errMoved = message.Errorf(message.Stale, "the registers moved to other nodes
 
 // listMember returns the addresses that one member stores. It fails if the member is in a later epoch, because it may then have
 // deleted some.
-func (rc RegisterClient) listMember(
-	ctx context.Context,
-	member message.Member,
-	epoch, from uint64,
-	limit int,
-) (all []uint64, err error) {
+func (rc RegisterClient) listMember(ctx context.Context, member message.Member, epoch uint64) (all []uint64, err error) {
+	var from uint64
 	for {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
@@ -154,8 +145,8 @@ func (rc RegisterClient) listMember(
 			all = append(all, r.Address)
 		}
 
-		// Stop after a short page, which is the last, at the limit, or if no address can follow.
-		if len(rows) < listPage || len(all) >= limit || all[len(all)-1] == math.MaxUint64 {
+		// Stop after a short page, which is the last, or if no address can follow.
+		if len(rows) < listPage || all[len(all)-1] == math.MaxUint64 {
 			return all, nil
 		}
 		from = all[len(all)-1] + 1
