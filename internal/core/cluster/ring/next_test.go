@@ -77,6 +77,9 @@ func (b *fakeDirectory) apply(t fatal, c Change) {
 		for _, n := range c.Nodes {
 			b.d.Registers.Next = append(b.d.Registers.Next, message.Member{Node: n})
 		}
+	case message.REGLAYOUT:
+		b.d.Registers.Next = slices.Clone(b.d.Registers.Members)
+		b.d.Registers.NextLayout = &c.Layout
 	case message.GONE:
 		b.d.Nodes[c.Node].Gone = true
 	}
@@ -107,7 +110,9 @@ func (b *fakeDirectory) finishAll() {
 		}
 	}
 	if r := &b.d.Registers; len(r.Next) > 0 {
+		layout := r.Target()
 		r.Members, r.Next = r.Next, nil
+		r.Replicas, r.Sites, r.NextLayout = layout.Replicas, layout.Sites, nil
 	}
 }
 

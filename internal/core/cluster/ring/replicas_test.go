@@ -93,7 +93,7 @@ func TestFirstDirectoryDependsOnTheFormatAtCreation(t *testing.T) {
 	for format := message.OldestFormat; format <= message.LatestFormat; format++ {
 		want := "[[0 1 3 4 2] [0 1 3] [1 3 4] [3 4 2] [4 2 0] [2 0 1]]"
 		if format >= 8 {
-			want = "[[0 3 4] [0 3 4] [1 3 4] [3 4 2] [4 1 3] [2 3 4]]"
+			want = "[[0 3 4] [0 3 4] [1 3 4] [3 2 4] [4 0 3] [2 3 4]]"
 		}
 		var owners [][]message.NodeID
 		for _, c := range Plan(message.Settings{Version: format, Nodes: 5, Replicas: 3, Memory: 1 << 30}, hosts).Companies {

@@ -13,8 +13,8 @@ func OnEveryNode(s message.Settings) bool { return s.Learn && s.Replicas >= s.No
 // CompanyFactor returns the current replication factor of the companies. Settings.Replicas is only its initial value, which
 // Directory.Replicas replaces once a user has set that.
 //
-// It guides the planner and the reports. Neither Plan nor an operation in the directory's log may depend on it: older versions
-// of dmalloc do not have this rule, and must reach the same state.
+// It guides the planner and the reports. Neither Plan nor an operation in the directory's log may depend on it, because
+// replay must reach the same state as the releases that did not have this rule.
 func CompanyFactor(d *message.Directory) int {
 	if OnEveryNode(d.Settings) {
 		return min(len(d.Present()), message.MaxReplicas)
