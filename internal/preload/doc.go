@@ -34,7 +34,6 @@
 //	futex        direct futex calls
 //
 //	shm_handle   POSIX shared memory: the descriptors that shm_open returns
-//	shm_format5  clusters that cannot resize an object
 //	shm          names and permissions
 //	shm_attr     size, mode and owner
 //	shm_io       read, write and their variants

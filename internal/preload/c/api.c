@@ -39,7 +39,7 @@ const char *dm_error(void) {
 }
 
 int dm_unlink(const char *name) {
-	return view_unlink(name, 0);
+	return view_unlink(name);
 }
 
 static int no_view(const void *p) {

@@ -7,7 +7,7 @@ enum { OPEN = 1, WATCH, GET, PIN, PUT, SYNC, FENCE, WAIT, WAKE, ACCEPT, UNLINK, 
 enum { ANNOUNCE = 64, INHERIT, ATTACH, NUDGE, CONNECT, NOTIFY, ASLEEP }; /* on the line, without a reply */
 
 /* Flags. */
-enum { WRITE = 1, COPY = 2, CREATE = 4, EXCLUSIVE = 8, HANDLE = 16, NAMELESS = 32, POSIX = 64 };
+enum { WRITE = 1, COPY = 2, CREATE = 4, EXCLUSIVE = 8 };
 
 /* Requests for POSIX shared memory and locks. */
 enum {
@@ -21,8 +21,7 @@ enum {
 	PROBE_OWNER,
 	PROBE_FLOCK,
 	NEW_ARENA,
-	WAITED,
-	MAILBOX,
+	MAILBOX = 28,
 	WAITED_UNITS,
 	DISCARD
 };

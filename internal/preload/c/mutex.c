@@ -207,8 +207,8 @@ static int contend(struct mutex *m, struct object *o, struct slot *me, struct li
 	bool locked_by_libc = (m->libc_word & FUTEX_TID_MASK) && !(m->kind & PRIORITY_CEILING);
 	if (locked_by_libc) {
 		print_line(STDERR_FILENO,
-		           "the mutex at %p is not initialized, or is held by a program that uses an older dmalloc; "
-		           "start all its programs with the same version",
+		           "the mutex at %p is not initialized, or was locked without dmalloc's library; "
+		           "initialize it, and start all its programs with `dmalloc run`",
 		           (void *)m);
 		abort();
 	}

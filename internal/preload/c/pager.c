@@ -397,9 +397,6 @@ static int announce_full_table(size_t limit) {
 
 	int result = request(ANNOUNCE, 0, fd, &t->known, MAX_RESENDS);
 	close_fd(fd);
-	if (result == 0 && t->known_base != t->base) {
-		result = fail(ENOTSUP, "the node runs an older dmalloc, which cannot page the heap of a rank; restart the node");
-	}
 	if (result != 0) {
 		sys_munmap(t, size);
 		return -1;

@@ -1,7 +1,6 @@
 /* shm_open and shm_unlink, with the cluster's names. */
 #include "ctlsock.h"
 #include "options.h"
-#include "shm_format5.h"
 #include "shm_handle.h"
 
 #include <limits.h>
@@ -67,10 +66,7 @@ static int truncate_on_open(int fd) {
 	if (!is_handle(fd, &h)) {
 		return fail(ENOSYS, "cannot truncate a shared memory object: /proc is not mounted; mount it");
 	}
-	if (change_file(&h, SET_SIZE, 0) == 0) {
-		return 0;
-	}
-	return errno == ENOTSUP ? format5_clear(&h) : -1;
+	return change_file(&h, SET_SIZE, 0);
 }
 
 /* finish_existing does the part of shm_open that is only for an object that already existed. */
@@ -114,9 +110,6 @@ PUBLIC int shm_open(const char *name, int flags, mode_t mode) {
 		if (errno == ENOMEM) {
 			errno = ENOSPC;
 		}
-		if (errno == ENOTSUP && (flags & O_CREAT)) {
-			return format5_create(name, how);
-		}
 		return report(-1);
 	}
 
@@ -146,7 +139,6 @@ PUBLIC int shm_unlink(const char *name) {
 		}
 		return -1;
 	}
-	bool removed_locally = format5_unlink(name);
 
 	/* ESTALE means that the name has changed between the two requests. */
 	int result;
@@ -172,8 +164,5 @@ PUBLIC int shm_unlink(const char *name) {
 		result = ctl_call(&removal);
 	} while (result != 0 && errno == ESTALE);
 
-	if (result != 0 && removed_locally && errno == ENOENT) {
-		return 0;
-	}
 	return report(result);
 }

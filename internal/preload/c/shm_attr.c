@@ -1,6 +1,5 @@
 /* The calls that change the size, mode, owner or locks of a shared memory object. */
 #include "ctlsock.h"
-#include "shm_format5.h"
 #include "shm_handle.h"
 
 #include <stdarg.h>
@@ -13,22 +12,20 @@ FIND_ORIGINAL(fchown)
 FIND_ORIGINAL(fcntl)
 FIND_ORIGINAL(lockf)
 
+enum { NOT_OURS = 1 }; /* a result: the descriptor is not one of the library's, so libc should handle the call */
+
 /* resize returns 0, -1, or NOT_OURS if fd is not a descriptor of shm_open. */
 static int resize(int fd, off_t size, bool at_least) {
 	struct handle h;
 	if (!is_handle(fd, &h)) {
-		return format5_first_size(fd, size);
+		return NOT_OURS;
 	}
 	if (h.read_only) {
 		errno = at_least ? EBADF : EINVAL;
 		return -1;
 	}
 
-	int result = change_file(&h, at_least ? SET_MINIMUM_SIZE : SET_SIZE, (uint64_t)size);
-	if (result != 0 && errno == ENOTSUP) {
-		result = format5_resize(&h, size, at_least);
-	}
-	return report(result);
+	return report(change_file(&h, at_least ? SET_MINIMUM_SIZE : SET_SIZE, (uint64_t)size));
 }
 
 /* reserve is like resize. It leaves invalid ranges to the kernel, which rejects them. */
@@ -66,17 +63,13 @@ PUBLIC int fallocate(int fd, int mode, off_t offset, off_t size) {
 	return result == NOT_OURS ? ORIGINAL(fallocate)(fd, mode, offset, size) : result;
 }
 
-/* publish makes a change cluster-wide, after the kernel has permitted it on the handle. In data format 5 it stays local. */
+/* publish makes a change cluster-wide, after the kernel has permitted it on the handle. */
 static int publish(int fd, int what, uint64_t value) {
 	struct handle h;
 	if (!is_handle(fd, &h)) {
 		return 0;
 	}
-	int result = change_file(&h, what, value);
-	if (result == 0 || errno == ENOTSUP) {
-		return 0;
-	}
-	return report(-1);
+	return report(change_file(&h, what, value));
 }
 
 PUBLIC int fchmod(int fd, mode_t mode) {

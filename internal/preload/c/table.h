@@ -26,7 +26,7 @@ struct table {
 	_Atomic uint64_t text_length; /* text is a line for the program's standard error */
 	char text[512];
 	_Atomic uint64_t spent, behind[BEHIND];
-	_Atomic uint64_t base, known_base;
+	_Atomic uint64_t base, known_base; /* mapd confirms base in known_base, which the previous release's library checks */
 
 	/* The table of a program that is not paging ends here. */
 	_Alignas(4096) uint32_t outbox_pages[RING];

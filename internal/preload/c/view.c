@@ -202,9 +202,9 @@ int view_open(struct view *v, const char *name, size_t size, int flags) {
 	return fd;
 }
 
-int view_unlink(const char *name, int flags) {
+int view_unlink(const char *name) {
 	struct call c = {
-		.request = {.op = UNLINK, .length = (uint32_t)strnlen(name, PAGE), .args = {[3] = (uint64_t)flags}},
+		.request = {.op = UNLINK, .length = (uint32_t)strnlen(name, PAGE)},
 		.data = name,
 	};
 	return ctl_call(&c);

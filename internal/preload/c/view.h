@@ -49,7 +49,7 @@ static inline bool view_next(struct view *v) {
 
 /* In these functions, place is 0, MAP_FIXED or MAP_FIXED_NOREPLACE. */
 int view_open(struct view *v, const char *name, size_t size, int flags); /* returns the memory's file */
-int view_unlink(const char *name, int flags);
+int view_unlink(const char *name);
 void *view_mmap(struct view v, int place); /* opens and maps a memory by its address and token; returns MAP_FAILED on failure */
 
 /* These need the lock. */

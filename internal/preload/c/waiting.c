@@ -54,24 +54,15 @@ static int use_locks(void *argument) {
 }
 
 bool locate(const void *p, struct object *o, bool robust) {
-	static _Atomic bool unsupported;
 	struct view v;
-	if (!view_find(p, 1, &v) || v.file || unsupported) {
+	if (!view_find(p, 1, &v) || v.file) {
 		return false;
 	}
 
 	bool up_to_date = v.locks.changes && v.locks.changes == board->changes;
 	if (!up_to_date || (robust && !v.locks.robust)) {
 		int error = errno;
-		int result = with_scratch_descriptors(use_locks, &(struct lock_use){.view = &v, .robust = robust || v.locks.robust});
-		if (result != 0 && errno == ENOTSUP) {
-			if (!atomic_exchange(&unsupported, true)) {
-				print_line(STDERR_FILENO, "locks in shared memory work only within this node, which runs an older dmalloc; "
-				                          "upgrade and restart the node");
-			}
-			errno = error;
-			return false;
-		}
+		with_scratch_descriptors(use_locks, &(struct lock_use){.view = &v, .robust = robust || v.locks.robust});
 		if (!board || !v.locks.changes) {
 			(void)*(const volatile char *)p; /* SIGBUS if the memory is gone */
 			print_line(STDERR_FILENO, "cannot use the lock at %p in shared memory: %s", p, last_error());

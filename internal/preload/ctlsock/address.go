@@ -21,7 +21,6 @@ func (p *Activator) SetAddress(address string) {
 
 // Clusters returns the clusters that have a node of this user on this machine, by ID. They are the ones among which Find chooses. Each
 // comes with the message addresses of its local nodes, in the order of node IDs.
-// Nodes of earlier releases publish no address.
 func Clusters() map[string][]string {
 	all := map[string][]string{}
 	for cluster, nodes := range listening("") {

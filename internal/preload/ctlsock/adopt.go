@@ -3,7 +3,6 @@
 package ctlsock
 
 import (
-	"cmp"
 	"errors"
 	"net"
 	"os"
@@ -19,7 +18,7 @@ import (
 // output. From then on, it reads its configuration from the connection.
 //
 // A node normally uses the adoption socket next to the main socket. It uses the one next to the alias if it cannot see the main
-// socket, because it has a new private /tmp or is of an earlier release.
+// socket, because it has a new private /tmp.
 
 // The descriptors that mapd inherits from its Activator.
 const (
@@ -32,7 +31,7 @@ const adoptTime = 10 * time.Second
 func adoptionPath(path string) string { return strings.TrimSuffix(path, ".sock") + ".mapd" }
 
 // adopt takes over the mapd that serves the socket at path. It returns nil if there is none. takesAlias reports whether that mapd
-// accepts a new alias, which it does not if it is of an earlier release, or if path is its alias.
+// accepts a new alias, which it does not if path is its alias.
 func adopt(path string) (c *Conn, listener, output *os.File, takesAlias bool) {
 	nc, err := net.DialTimeout("unix", adoptionPath(path), adoptTime)
 	if err != nil {
@@ -60,8 +59,7 @@ func adopt(path string) (c *Conn, listener, output *os.File, takesAlias bool) {
 // adopter is a node that has connected to an adoption socket.
 type adopter struct {
 	*Conn
-	path  string   // of the control socket
-	alias *os.File // the alias's listener if path is the alias, and nil if it is the main socket
+	alias *os.File // the alias's listener if the node has come through the alias, and otherwise nil
 }
 
 // offer opens the adoption socket next to the control socket at path, and sends each node that connects to adopters. alias is the
@@ -77,7 +75,7 @@ func offer(path string, alias *os.File, adopters chan<- adopter) *net.UnixListen
 			c, err := l.AcceptUnix()
 			switch {
 			case err == nil:
-				adopters <- adopter{Conn: &Conn{UnixConn: c}, path: path, alias: alias}
+				adopters <- adopter{Conn: &Conn{UnixConn: c}, alias: alias}
 			case errors.Is(err, net.ErrClosed):
 				return
 			default:
@@ -128,7 +126,6 @@ func (r *configRelay) run() {
 
 		node := <-r.adopters
 		if err := node.greet(); err == nil {
-			r.last.Socket = node.path
 			r.forward(readConfigs(node.UnixConn))
 		}
 		_ = node.Close()
@@ -138,7 +135,6 @@ func (r *configRelay) run() {
 // forward passes on the configurations of one node until it exits, and keeps the adoption sockets up to date.
 func (r *configRelay) forward(configs <-chan Config) {
 	for next := range configs {
-		next.Socket = cmp.Or(next.Socket, r.last.Socket)   // a node of an earlier release omits it
 		if next.Alias == "" || next.AliasListener == nil { // keep the previous alias, because running programs may still use it
 			next.Alias = r.last.Alias
 			next.AliasListener = r.last.AliasListener

@@ -56,7 +56,7 @@ func lastingDirs() []string {
 func searchDirs() []string {
 	dirs := lastingDirs()
 	if !inService() {
-		login := filepath.Join(root, "run/user", strconv.Itoa(os.Getuid()), "dmalloc") // for nodes of earlier releases
+		login := filepath.Join(root, "run/user", strconv.Itoa(os.Getuid()), "dmalloc") // has the aliases, also if XDG_RUNTIME_DIR is not set
 		dirs = slices.Concat([]string{runtimeDir()}, dirs, []string{login})
 	}
 	return slices.DeleteFunc(dirs, func(dir string) bool { return checkPrivate(dir) != nil })

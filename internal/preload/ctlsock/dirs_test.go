@@ -136,7 +136,7 @@ func TestRuntimeDirsSeparateClusters(t *testing.T) {
 	}
 }
 
-// A service listens where the nodes of earlier releases did.
+// A service listens in its runtime directory.
 func TestNodeInRuntimeDir(t *testing.T) {
 	login := newMachine(t)
 	t.Setenv("RUNTIME_DIRECTORY", login)
@@ -145,7 +145,7 @@ func TestNodeInRuntimeDir(t *testing.T) {
 	wantFound(t, "", login+"/dmalloc/a-0.sock")
 }
 
-// The socket of an earlier release stays in place only if its mapd is still running.
+// A socket in the runtime directory stays in place only if its mapd is still running.
 func TestStaleSocketIsReplaced(t *testing.T) {
 	login := newMachine(t)
 	check(t, os.Mkdir(runtimeDir(), 0o700))

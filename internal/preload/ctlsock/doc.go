@@ -31,6 +31,6 @@
 //	CTLSOCK5  With Config.Outlive, mapd keeps running when its Activator is gone, and the node's next Activator adopts it (adopt.go).
 //	CTLSOCK6  The socket is in a directory that survives a logout and is the same for all of a user's sessions, if one is usable
 //	       (dirs.go). The Activator protects it from cleaners of /tmp (maintain.go).
-//	CTLSOCK7  mapd also accepts on a second socket, the alias, under XDG_RUNTIME_DIR. It serves the clients of earlier releases, and
-//	       programs that do not share the node's /tmp. The Activator recreates it after a login, and sends it with the Config.
+//	CTLSOCK7  mapd also accepts on a second socket, the alias, under XDG_RUNTIME_DIR. It serves programs that do not
+//	       share the node's /tmp. The Activator recreates it after a login, and sends it with the Config.
 package ctlsock

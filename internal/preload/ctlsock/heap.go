@@ -22,12 +22,12 @@ const HeapEnv = "DMALLOC_HEAP"
 // by calling Release or by exiting.
 type Heap struct {
 	Value     string // for HeapEnv
-	Protected bool   // every node protects it from other programs; an older mapd or data format cannot guarantee that
+	Protected bool   // every node protects it from other programs
 	Release   func()
 }
 
 // NewHeap creates an empty arena in each company that can take one, through the mapd at path. flags is 0, Protected, or
-// Protected|Sparse. With Sparse, and if the cluster supports that, the heap is instead a single sparse arena. The other arenas
+// Protected|Sparse. With Sparse, the heap is instead a single sparse arena. The other arenas
 // are then only its accounts, which mapd enlarges to pay for the pages that the ranks touch.
 func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
 	var job uint64
@@ -38,13 +38,13 @@ func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
 		return Call(ctx, path, Message{Op: NewArena, Args: [6]uint64{company, flags, job}})
 	}
 
-	// The first reply has the number of companies, and the features of the cluster.
+	// The first reply has the number of companies.
 	first, err := create(0, flags&^Sparse)
 	if err != nil {
 		return Heap{}, err
 	}
 	companies := min(first.Args[5], message.MaxCompany) // the last result of NewArena
-	isSparse := flags&Sparse != 0 && slices.Contains(first.Data, HasSparse)
+	isSparse := flags&Sparse != 0
 
 	arenas := make([]Message, companies)
 	arenas[0] = first

@@ -48,7 +48,7 @@ const (
 	Unlink            // data: the name
 	Device            // returns a descriptor of /dev/userfaultfd
 	Status            // the address of a page, or 0. Returns a message.MapdReport
-	// Older libraries send 14 to 16 for their private heaps, and are refused.
+	// The numbers 14 to 16 are retired.
 )
 
 // Requests for POSIX shared memory and locks use the numbers 17 to 31. Those from ChangeFile to ProbeFlock start with the
@@ -64,9 +64,10 @@ const (
 	ProbeOwner             // …, 1 for a robust mutex, an owner ID. Returns 1 if that thread may be alive
 	ProbeFlock             // …, 1 for an exclusive lock. Returns 1 if another node may have a conflicting flock
 	NewArena               // the index of a company, flags, Mapping.Job. Creates an unlinked object in it. Returns four results as Open does, its maximum size, and the number of companies
-	Waited                 // address, token, a count. Returns the nanoseconds that the caller has waited for each of that many WaitUnits, as u64; for older libraries
+	_                      // retired
 	Mailbox                // address, token. Returns the ID of a new mailbox, and its socket, for datagrams between ranks (see package mapd)
-	// WaitedUnits is like Waited, but returns pairs of a unit and its time, in ascending order. Zeros pad the list to the count.
+	// WaitedUnits returns pairs of a WaitUnit and the nanoseconds that the caller has waited for it, as u64, in ascending order.
+	// Zeros pad the list to the count.
 	WaitedUnits   // address, token, a count. Also returns the number of units that have a time
 	Discard       // the first four arguments of Watch: clear whole pages of a sparse arena, and free them on all nodes
 	AwaitShortage // address, token. Waits until a sparse arena has run out of memory. Returns the reason as data
@@ -87,17 +88,17 @@ const (
 	Copy      // Pin: the program has no userfaultfd
 	Create    // Open: create the memory if it does not exist
 	Only      // Open: with Create, fail if it exists
-	Handle    // Open: return a handle, which has the attributes of the memory but cannot be read, written or mapped
-	Nameless  // Open: create an anonymous memory, which is freed when its last program closes it
-	POSIX     // Open, Unlink: the name comes from shm_open
+	Handle    // set by mapd for OpenFile: return a handle, which has the attributes of the memory but cannot be read, written or mapped
+	_         // retired
+	_         // retired
 	ReadOnly  // Open, OpenFile: mark the handle as opened with O_RDONLY
 	Later     // Sync: return at once, and save the pages within a moment
 	Deferred  // Sync: ignore the range, and wait until the pages of earlier requests with Later are saved
-	Protected // NewArena: the arena is for --threads. The reply's data lists the features below that the cluster has
-	Sparse    // NewArena: create a sparse mapping (message.Mapping.Sparse); needs HasSparse
+	Protected // NewArena: the arena is for --threads. The reply's data lists the features below
+	Sparse    // NewArena: create a sparse mapping (message.Mapping.Sparse)
 )
 
-// The features that a reply to NewArena can list, one in each byte.
+// The features that a reply to NewArena lists, one in each byte. A launcher of the previous release requires them.
 const (
 	HasProtection = iota + 1 // every node protects the arena
 	HasSparse                // the flag Sparse works
@@ -110,7 +111,7 @@ const (
 	MaxDatagram = 129 << 10
 	// MaxPinTime is the longest time for which Pin pins pages.
 	MaxPinTime = time.Second
-	// WaitUnit is the number of bytes for which Waited has one sum. It is the unit of the heap of dm_malloc.
+	// WaitUnit is the number of bytes for which WaitedUnits has one sum. It is the unit of the heap of dm_malloc.
 	WaitUnit = 64 << 10
 	headSize = 56 // bytes of a message's header: the operation, the length of the data, and six arguments
 )

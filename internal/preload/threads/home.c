@@ -1,7 +1,7 @@
 /* Forwards a system call to rank 0, normally in a message (caller.h).
  *
- * If that is not possible, as on a node of an earlier release, the call travels through shared memory. No buffer is copied then,
- * and three threads take part:
+ * If that is not possible, because mapd has provided no mailbox, the call travels through shared memory. No buffer is copied
+ * then, and three threads take part:
  *
  *     the caller                 call_by_memory  posts the call, and watches for signals until the reply
  *     the dispatcher of rank 0   accept_call     starts a worker, because the call may block

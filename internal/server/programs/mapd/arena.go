@@ -112,7 +112,7 @@ func (g *programConn) newArena(
 	}
 	a.Args[4] = maxSize
 	a.Args[5] = uint64(len(companies))
-	if protect { // a library of the previous release relies on these confirmations
+	if protect {
 		a.Data = append(a.Data, ctlsock.HasProtection, ctlsock.HasSparse)
 	}
 	return a, err

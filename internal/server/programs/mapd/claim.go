@@ -372,17 +372,6 @@ func (r request) waits() map[int]time.Duration {
 	return sums
 }
 
-// waited answers Waited, for the given number of units at the start of the memory.
-func (r request) waited(units uint64) (a ctlsock.Message) {
-	a.Data = make([]byte, 8*min(units, message.WindowSize/ctlsock.WaitUnit))
-	for unit, d := range r.waits() {
-		if unit < len(a.Data)/8 {
-			order.PutUint64(a.Data[8*unit:], uint64(d))
-		}
-	}
-	return a
-}
-
 // waitedUnits answers WaitedUnits, with a list of the given length.
 func (r request) waitedUnits(length uint64) (a ctlsock.Message) {
 	const pairSize = 16

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"dmalloc/internal/core/programs/coherence"
-	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
@@ -37,9 +36,7 @@ func FuzzNames(f *testing.F) {
 	for _, name := range []string{"psm_1a2b", "12", "0x500000000000", "node", "a b", "\x1b[2J", strings.Repeat("ü", 120)} {
 		f.Add(name)
 	}
-	posix := func(name string) string {
-		return nameOf(ctlsock.Message{Args: [6]uint64{3: ctlsock.POSIX}, Data: []byte(name)})
-	}
+	posix := func(name string) string { return posixName([]byte(name)) }
 	f.Fuzz(func(t *testing.T, name string) {
 		if err := message.CheckName(posix(name)); name != "" && (err != nil || posix(name+" ") == posix(name+"!")) {
 			t.Fatalf("%q is %q: %v", name, posix(name), err)

@@ -28,14 +28,6 @@ import (
 // pollInterval is how often a request checks for a change that needs a round trip to the company's leader.
 const pollInterval = time.Millisecond
 
-// nameOf returns the cluster name in an Open or Unlink request.
-func nameOf(q ctlsock.Message) string {
-	if flags := q.Args[3]; flags&ctlsock.POSIX == 0 {
-		return string(q.Data)
-	}
-	return posixName(q.Data)
-}
-
 // posixName returns the cluster name for a name of shm_open. A name that the cluster does not allow keeps its valid characters,
 // and gets a hash that makes it unique.
 func posixName(text []byte) string {
@@ -61,7 +53,7 @@ func (g *programConn) String() string {
 // open handles Open. A program that may create the memory starts again if another one removes the name at the same time.
 func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Message) (ctlsock.Message, error) {
 	address, flags := q.Args[0], q.Args[3]
-	createsByName := address == 0 && flags&ctlsock.Create != 0 && message.IsName(nameOf(q))
+	createsByName := address == 0 && flags&ctlsock.Create != 0 && message.IsName(string(q.Data))
 	for {
 		// Begin makes the context remember the attempt's lookups of names, so that the company can check them.
 		a, err := g.openOnce(byname.Begin(ctx), h, q)
@@ -74,7 +66,7 @@ func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Messag
 
 // openOnce finds or creates the memory that a request names, and opens it for the program.
 func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Message) (a ctlsock.Message, err error) {
-	record := memoryRecord{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}
+	record := memoryRecord{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: string(q.Data)}
 	flags := q.Args[3]
 
 	switch {
@@ -82,10 +74,10 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 	case strings.HasPrefix(record.Name, "0x"): // the name is an address in hexadecimal
 		record.Address, err = message.ParseAddr(record.Name)
 		record.Name = ""
-	case flags&(ctlsock.Create|ctlsock.Nameless) != 0:
+	case flags&ctlsock.Create != 0:
 		// If the heap is full, reclaiming waits for unlinked memories to be freed, and tries again.
 		err = reclaiming(ctx, h, func() error {
-			mustBeNew := flags&(ctlsock.Only|ctlsock.Nameless) != 0 // Only is O_EXCL
+			mustBeNew := flags&ctlsock.Only != 0 // Only is O_EXCL
 			made, err := h.MapWith(ctx, record.Name, record.Size, mustBeNew)
 			record.Address = made.Address
 			return err
@@ -104,12 +96,6 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 			a.Close()
 			return ctlsock.Message{}, err
 		}
-	}
-
-	// Unlink an anonymous memory at once, so that it is freed when its last program closes it.
-	if err == nil && flags&ctlsock.Nameless != 0 {
-		mapping := &message.Mapping{Address: record.Address}
-		_, err = h.MapStep(ctx, mapping, message.MapUnlink, message.MapStep{By: g.String()})
 	}
 	return a, err
 }

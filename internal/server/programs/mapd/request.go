@@ -81,7 +81,7 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 	case hasPin && q.Op == ctlsock.Put:
 		err = g.put(q.Data)
 		g.put = nil
-	case isFileOp, q.Op == ctlsock.Waited, q.Op == ctlsock.WaitedUnits: // these also begin with the object's address and token
+	case isFileOp, q.Op == ctlsock.WaitedUnits: // these also begin with the object's address and token
 		return g.file(q)
 	case q.Op == ctlsock.AccessSparse:
 		return g.accessSparse(q)
@@ -118,7 +118,7 @@ func (g *programConn) answerFromCluster(q *ctlsock.Message) (a ctlsock.Message, 
 
 	switch q.Op {
 	case ctlsock.Unlink:
-		return a, g.unlink(ctx, h, nameOf(*q))
+		return a, g.unlink(ctx, h, string(q.Data))
 	case ctlsock.NewArena:
 		return g.newArena(ctx, h, q.Args[0], q.Args[1], q.Args[2])
 	case ctlsock.OpenFile:

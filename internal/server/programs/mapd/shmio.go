@@ -29,9 +29,6 @@ func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	if q.Op == ctlsock.WaitedUnits {
 		return r.waitedUnits(q.Args[2]), nil
 	}
-	if q.Op == ctlsock.Waited {
-		return r.waited(q.Args[2]), nil
-	}
 	if q.Op >= ctlsock.UseLocks { // UseLocks, ProbeOwner or ProbeFlock
 		return r.locks(q)
 	}

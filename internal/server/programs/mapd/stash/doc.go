@@ -6,7 +6,7 @@
 //	u8 operation    u32 count    count × u32 slot    for a put, count × 4096 bytes
 //
 // When the server's node is about to stop, it hands over: it waits until its clients have copied their pages elsewhere. Requests
-// without slots coordinate that. Older versions of mapd ignore such requests, and the reply 2.
+// without slots coordinate that.
 //
 //	get   a ping; the reply is 2 while the server is handing over
 //	put   the client still needs the server's pages

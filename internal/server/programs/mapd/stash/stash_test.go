@@ -50,7 +50,6 @@ func call(op byte, data []byte, slots ...uint32) io.Reader {
 func TestServer(t *testing.T) {
 	h := new(host)
 	s := NewServer(h)
-	chunk := pages(1, 2, 3, 4, 5, 6, 7, 8)
 	for _, step := range []struct {
 		name     string
 		session  uint64
@@ -65,9 +64,8 @@ func TestServer(t *testing.T) {
 		{"drop", 1, false, call(drop, nil, 5, 6), []byte{0}, 1},
 		{"slot out of range", 1, false, call(put, pages(9), MaxSlots), nil, 1},
 		{"too many pages", 1, false, call(get, nil, make([]uint32, MaxPages+1)...), nil, 1},
-		{"put of an older version, in a new session", 2, false, bytes.NewReader(append([]byte{putChunk, 3, 0, 0, 0}, chunk...)), []byte{0}, 8},
-		{"get of an older version", 2, false, bytes.NewReader([]byte{getChunk, 3, 0, 0, 0}), append([]byte{0}, chunk...), 8},
-		{"drop of an older version", 2, false, call(dropChunks, nil, 3), []byte{0}, 0},
+		{"retired operation", 1, false, call(put-1, nil, 2), nil, 1},
+		{"put in a new session", 2, false, call(put, pages(1, 2), 24, 25), []byte{0}, 2},
 	} {
 		h.full = step.full
 		if got := serve(s, step.session, step.requests); !bytes.Equal(got, step.reply) || s.Bytes() != step.stored*pageSize {
@@ -122,8 +120,7 @@ func TestLatePutIsRefused(t *testing.T) {
 
 func FuzzRequest(f *testing.F) {
 	f.Add((&request{get, []uint32{1, 2, 9}}).append(nil))
-	f.Add([]byte{dropChunks, 1, 0, 0, 0, 7, 0, 0, 0})
-	f.Add([]byte{putChunk, 255, 255, 255, 1})
+	f.Add([]byte{drop, 1, 0, 0, 0, 7, 0, 0, 0})
 	scratch := make([]byte, 4*maxDropped)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var q request

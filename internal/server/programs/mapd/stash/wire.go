@@ -19,18 +19,11 @@ const (
 	pageSize   = message.PageSize
 )
 
-// The operations. The first three are for compatibility: only older versions of mapd send them, during a rolling upgrade. They
-// address chunks of eight slots instead of single slots. putChunk and getChunk transfer one chunk, whose number is in the place
-// of the count.
+// The operations. The numbers 0 to 2 are retired.
 const (
-	putChunk = iota
-	getChunk
-	dropChunks
-	put
+	put = iota + 3
 	get
 	drop
-
-	chunkPages = 8
 )
 
 // The first byte of a reply.
@@ -66,37 +59,25 @@ func (q *request) read(in io.Reader, scratch []byte) error {
 	}
 	op := scratch[0]
 	n := order.Uint32(scratch[1:])
-	hasList := op >= dropChunks // all but putChunk and getChunk
 	hasPages := op == put || op == get
-	tooLong := (hasList && n > maxDropped) || (hasPages && n > MaxPages)
-	if op > drop || tooLong {
+	tooLong := n > maxDropped || (hasPages && n > MaxPages)
+	if op < put || op > drop || tooLong {
 		return errMalformed
 	}
 
-	list := scratch[1:5] // putChunk and getChunk have their only chunk in place of the count
-	if hasList {
-		list = scratch[:4*n]
-		if _, err := io.ReadFull(in, list); err != nil {
-			return err
-		}
+	list := scratch[:4*n]
+	if _, err := io.ReadFull(in, list); err != nil {
+		return err
 	}
 
-	// Translate the chunks of an older version into slots.
-	unit := uint32(1)
 	q.op = op
 	q.slots = q.slots[:0]
-	if op < put {
-		q.op = op + put // the old operations are in the same order as the new ones
-		unit = chunkPages
-	}
 	for b := range slices.Chunk(list, 4) {
-		first := order.Uint32(b)
-		if first >= MaxSlots/unit {
+		slot := order.Uint32(b)
+		if slot >= MaxSlots {
 			return errMalformed
 		}
-		for i := range unit {
-			q.slots = append(q.slots, first*unit+i)
-		}
+		q.slots = append(q.slots, slot)
 	}
 	return nil
 }
