@@ -1,7 +1,6 @@
 package documents
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"sync"
@@ -150,10 +149,10 @@ func (s *Service) peerShuttingDown(ctx context.Context, node message.NodeID) (bo
 // NoteShutdown records that another node is shutting down. session identifies that node's current start (see Config.Session).
 // The record applies until the directory shows that the node has started again.
 func (s *Service) NoteShutdown(id message.NodeID, session uint64) {
-	if n := s.host.Directory().Node(id); n != nil {
+	if s.host.Directory().Node(id) != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.stopped[id] = max(s.stopped[id], cmp.Or(session, sessionOf(n))) // older binaries send no session
+		s.stopped[id] = max(s.stopped[id], session)
 	}
 }
 

@@ -227,7 +227,6 @@ func (s *Service) finishCut(id cutID, kept message.Kept, err error) {
 	m.err = err
 	waiting := m.waiters
 	m.waiters = nil
-	s.renewCuts(id.token) // older clients send no keep-alive requests, so each finished cut keeps the others alive
 	s.mu.Unlock()
 
 	for _, tell := range waiting {

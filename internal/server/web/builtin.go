@@ -136,7 +136,7 @@ func healthz(_ context.Context, c *Call, _ Heap) (healthCheck, error) {
 	return healthCheck{OK: true, Node: c.s.cfg.Node}, nil
 }
 
-// pong is the liveness probe of older clients.
+// pong is a liveness probe that replies in plain text.
 func pong(context.Context, *Call, Heap) ([]byte, error) { return []byte("pong"), nil }
 
 func readyz(_ context.Context, c *Call, _ Heap) (healthCheck, error) {

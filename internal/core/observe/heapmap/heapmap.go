@@ -20,9 +20,6 @@ type Map struct {
 	Last        Change  `json:"last"`
 	// Restricted says that reading the cluster needs a token or a certificate, so the bytes in the Map are confidential.
 	Restricted bool `json:"restricted,omitempty"`
-	// BlocksOnly marks a Map that was made from the listing of an older node. It lacks all other ranges and figures, and may
-	// end before the last allocation.
-	BlocksOnly bool `json:"-"`
 }
 
 // Change is the last operation that changed a company's data. It is zero if the replica has applied none since it loaded its state.

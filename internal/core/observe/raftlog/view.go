@@ -22,8 +22,7 @@ const (
 const (
 	CutOff      = "cut off"
 	Unreachable = "unreachable"
-	NotRunning  = "not running"   // the node answers, but has not started the replica
-	OldVersion  = "older version" // the node's program cannot report its log
+	NotRunning  = "not running" // the node answers, but has not started the replica
 )
 
 // MaxEntries limits the entries in the tail of a Query, and separately its indexes.
@@ -35,8 +34,7 @@ type Query struct {
 	Indexes []uint64 `json:"indexes,omitempty"` // others, if it has them
 }
 
-// Request returns the message that asks a node for its Replica. It is a variant of LOG, because a node of an older version
-// cannot decode a new operation. Such a node replies with a JSON array.
+// Request returns the message that asks a node for its Replica. It is a variant of LOG.
 func Request(company message.CompanyID, q Query) *message.Message {
 	m := message.New(message.LOG)
 	m.Company, m.Data = company, message.JSON(q)

@@ -100,7 +100,7 @@ type Event struct {
 	Last     uint64            `json:"last,omitempty"`     // another index: see Ack, Sync and the field Change
 	LogTerm  uint64            `json:"log_term,omitempty"` // the term of one entry: see Append, Ack and PreVote
 	Rejected bool              `json:"rejected,omitempty"` // an Ack or the reply to a vote request says no
-	// FirstTerm and LastTerm are those of the entries in an Append or a Sync. An older node reports neither.
+	// FirstTerm and LastTerm are those of the entries in an Append or a Sync.
 	FirstTerm uint64 `json:"first_term,omitempty"`
 	LastTerm  uint64 `json:"last_term,omitempty"`
 	// Other is a third node, or nil. For a received vote request, it is the leader that the voter knew. For a refused vote, it is

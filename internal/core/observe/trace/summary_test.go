@@ -87,7 +87,7 @@ func TestSummaryOfMembershipChange(t *testing.T) {
 		s.send(200, 0, 2, Event{Kind: Snapshot, Company: c, Index: 10, Size: 100})
 		s.local(300, 2, Event{Kind: Restore, Company: c, Index: 10})
 		s.send(400, 0, 1, Event{Kind: Append, Company: c, Term: 2, Index: 11, Count: 1, Change: Promoted, Other: learner, Last: 11})
-		s.send(500, 0, 1, Event{Kind: Append, Company: c, Term: 2, Index: 12, Count: 1, Detail: Membership}) // from an older node
+		s.send(500, 0, 1, Event{Kind: Append, Company: c, Term: 2, Index: 12, Count: 1, Detail: Membership}) // without the details of the change
 		s.local(900_000, 1, Event{Kind: Restore, Company: c, Index: 10})
 	}
 	const want = `

@@ -24,10 +24,8 @@ const maxBase = 2 * MaxReplicas
 func (q *Request) Message() *message.Message {
 	m := message.New(q.Op)
 	m.SetRegister(q.Register)
-	m.SetReplica(q.Epoch, 0) // no incarnation, because the same message goes to every replica
-	// A replica must be able to recognize an old client, which might choose the wrong replicas. This marker says that it is not
-	// one.
-	m.Length = message.KnowsLayouts
+	m.SetReplica(q.Epoch, 0)        // no incarnation, because the same message goes to every replica
+	m.Length = message.KnowsLayouts // a node of the previous release requires this marker
 	m.Size = q.MaxSize
 
 	m.Data = make([]byte, 0, 1024+len(q.Record.Value))

@@ -18,8 +18,7 @@ type Company struct {
 	Size        uint64            `json:"size"`        // their total requested size
 	Pages       uint64            `json:"pages"`       // number of pages in Memory
 	// Keys is the number of keys. If it is not 0, State is a list of three parts: the state before the keys, the tree of keys
-	// (package keytree), and the state after the keys. State can be read as one stream either way, so older programs can ignore
-	// this field.
+	// (package keytree), and the state after the keys. State can be read as one stream either way.
 	Keys   uint64 `json:"keys,omitempty"`
 	State  Name   `json:"-"` // the root of the stream with everything but the memory
 	Memory *Name  `json:"-"` // the root of the tree of pages; nil if all bytes are zero

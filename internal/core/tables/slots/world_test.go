@@ -84,7 +84,7 @@ func (w *world) newTxn() message.Txn {
 func (w *world) do(c message.CompanyID, m *message.Message) *message.Message {
 	if m.Op.Logged() {
 		w.index[c]++
-		applied := w.all[c].Apply(w.index[c], &message.Batch{Format: 6, Now: w.now, Messages: []*message.Message{m}})
+		applied := w.all[c].Apply(w.index[c], &message.Batch{Format: message.LatestFormat, Now: w.now, Messages: []*message.Message{m}})
 		if w.applied != nil {
 			w.applied(c, m, &applied)
 		}
@@ -212,7 +212,7 @@ func (w *world) renew(c message.CompanyID, saved []byte) {
 	w.index[c] = w.gen[c] << message.IndexBits
 	w.all[c].Renew(w.index[c] + 1)
 	w.index[c]++
-	w.all[c].Apply(w.index[c], &message.Batch{Format: 6, Now: w.now}) // a new leader's first entry
+	w.all[c].Apply(w.index[c], &message.Batch{Format: message.LatestFormat, Now: w.now}) // a new leader's first entry
 }
 
 // begin, cancel and end are the directory's steps of a move.

@@ -73,7 +73,8 @@ func (p Prober) ask(ctx context.Context, address string) (*founding.Report, erro
 
 	var report founding.Report
 	err = call(message.PEER, &report)
-	if message.CodeOf(err) == message.InvalidArgument { // an older binary, which lacks PEER, so build the report from its status
+	if message.CodeOf(err) == message.InvalidArgument {
+		// A release that is too old to work with this one lacks PEER. Its status still shows that a cluster exists here.
 		var s message.NodeStatus
 		err = call(message.STATUS, &s)
 		report = founding.Report{

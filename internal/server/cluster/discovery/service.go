@@ -255,8 +255,7 @@ func (s *Service) exchange(ctx context.Context, id message.NodeID) bool {
 	if a != nil && a.Status == message.Done && json.Unmarshal(a.Data, &r) == nil {
 		s.merge(r.Known, false)
 	}
-	// Compatibility: an older version of dmalloc has no table, and answers InvalidArgument. That counts as a reply.
-	return a != nil && (a.Status == message.Done || a.Status == message.InvalidArgument)
+	return a != nil && a.Status == message.Done
 }
 
 // ask sends one request to a member. It returns nil if there is no reply in time.

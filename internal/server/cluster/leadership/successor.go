@@ -125,7 +125,7 @@ func readyToLead(target message.ReplicaStatus, applied, configChangeID uint64) b
 	exists := target.Replica != 0
 	caughtUp := target.Applied+maxLag >= applied
 	// Members is the index of the last membership change that the replica has applied.
-	knowsPromotion := target.Members >= configChangeID || target.Members == 0 // 0: an older version that does not report it
+	knowsPromotion := target.Members >= configChangeID
 	return exists && caughtUp && knowsPromotion
 }
 

@@ -19,7 +19,7 @@ func TestReadyToLead(t *testing.T) {
 		{"ahead of the leader's status", message.ReplicaStatus{Replica: 4, Applied: applied + 10, Members: configChangeID + 3}, true},
 		{"lagging", message.ReplicaStatus{Replica: 4, Applied: applied - maxLag - 1, Members: configChangeID}, false},
 		{"has not applied its promotion", message.ReplicaStatus{Replica: 4, Applied: applied, Members: configChangeID - 1}, false},
-		{"older version that reports no membership", message.ReplicaStatus{Replica: 4, Applied: applied}, true},
+		{"has not reported its membership yet", message.ReplicaStatus{Replica: 4, Applied: applied}, false},
 	} {
 		if got := readyToLead(row.target, applied, configChangeID); got != row.want {
 			t.Errorf("%s: readyToLead = %v, want %v", row.name, got, row.want)

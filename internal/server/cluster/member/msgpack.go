@@ -184,7 +184,7 @@ func readBytes(b []byte, n uint64) (value, []byte, bool) {
 }
 
 // withUnsignedCount returns a stream message whose number of nodes is encoded as an unsigned integer. From 128 nodes on,
-// memberlist's encoder writes a signed one, which earlier releases of dmalloc reject. Only the tag byte after the key differs.
+// memberlist's encoder writes a signed one, which readState rejects. Only the tag byte after the key differs.
 func withUnsignedCount(m []byte) []byte {
 	const key, signed16, unsigned16 = "\xa5Nodes", 0xd1, 0xcd
 	_, rest, _ := bytes.Cut(m, []byte(key))

@@ -108,7 +108,7 @@ func (s *stream) Write(p []byte) (int, error) {
 	}
 	s.wrote = true
 	s.mu.Unlock()
-	if err := s.send(withUnsignedCount(p)); err != nil { // the conversion lets earlier releases read a large table
+	if err := s.send(withUnsignedCount(p)); err != nil { // the conversion lets the peer read a large table
 		return 0, err
 	}
 	return len(p), nil

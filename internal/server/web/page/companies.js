@@ -231,7 +231,7 @@ export class AddressSpace {
   draw(row, company) {
     const [, , room, strip] = row.children;
     const space = company.space;
-    // There is no bar until a leader has measured the layout, or if that leader is an older node.
+    // There is no bar until a leader has measured the layout.
     const bar = company.unknown ? undefined : space?.bar;
     strip.classList.toggle("unknown", !bar && Boolean(company.unknown || company.used));
 
