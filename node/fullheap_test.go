@@ -1,21 +1,22 @@
 package node_test
 
 import (
+	"compress/gzip"
 	"fmt"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
 // smallAPI is the HTTP interface of three nodes with three companies of 1 MiB, and the table t, whose values are text.
-func smallAPI(t *testing.T, format int) *testcluster.API {
-	a := testcluster.NewAPI(t, 3, testcluster.Format(format), testcluster.Companies(3), func(s *message.Settings) { s.Memory = 3 << 20 })
+func smallAPI(t *testing.T) *testcluster.API {
+	a := testcluster.NewAPI(t, 3, testcluster.Companies(3), func(s *message.Settings) { s.Memory = 3 << 20 })
 	a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"text"}`)
 	return a
 }
@@ -95,7 +96,7 @@ func shrinkAll(t *testing.T, a *testcluster.API) {
 
 func TestKeysCountAgainstMemory(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		a := smallAPI(t, directory.Latest)
+		a := smallAPI(t)
 		accepted := addLongKeys(t, a, 6<<20)
 		if accepted < 2<<20 || accepted > 3<<20 {
 			t.Fatalf("a heap of 3 MiB accepted %d bytes of keys", accepted)
@@ -113,7 +114,7 @@ func TestKeysCountAgainstMemory(t *testing.T) {
 
 func TestFullHeapAcceptsShrinkingChanges(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		a := smallAPI(t, directory.Latest)
+		a := smallAPI(t)
 		storeShrinkable(t, a)
 		testcluster.Must[[]message.Addr](t)(fixture.AllocateAll(t.Context(), a.Nodes[0].Heap()))
 		if w := a.Send(0, "PUT /v1/tables/t/k0 "+textOfSize(200_000)); w.Code != http.StatusInsufficientStorage {
@@ -123,35 +124,30 @@ func TestFullHeapAcceptsShrinkingChanges(t *testing.T) {
 	})
 }
 
-// Format 5 accepts keys far beyond the capacity. They survive the upgrade, and the restore of a snapshot from before it.
-func TestHeapOverCapacityAfterUpgrade(t *testing.T) {
+// Format 5 accepted keys far beyond the capacity. Such a heap must open whole, and its users must be able to shrink it.
+//
+// The release of format 5 wrote the snapshot, in a cluster like that of smallAPI. It has the data of storeShrinkable, 4.5 MB of keys
+// from addLongKeys, and one allocation.
+func TestHeapOverCapacity(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		a := smallAPI(t, 5)
+		const keyBytes = 4_500_000
+		a := smallAPI(t)
 		heap, ctx := a.Nodes[0].Heap(), t.Context()
-		storeShrinkable(t, a)
-		keys := addLongKeys(t, a, 4<<20)
-		if keys < 4<<20 {
-			t.Fatalf("format 5 accepted only %d bytes of keys", keys)
+		compressed := testcluster.Must[*os.File](t)(os.Open("testdata/over-capacity-format-5.snap.gz"))
+		defer compressed.Close()
+		file := testcluster.Must[*gzip.Reader](t)(gzip.NewReader(compressed))
+		old, err := heap.LoadSnapshot(ctx, file, func(string) {})
+		if err != nil {
+			t.Fatal(err)
 		}
-		a.Do(t, `POST /v1/malloc {"size":100000}`)
-		old := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
-		testcluster.Must[int](t)(heap.Raise(ctx))
-		for _, n := range a.Nodes {
-			a.Wait("every node knows the format", func() bool { return n.CachedDirectory().Format() == directory.Latest })
-		}
-		refusesGrowth := func() {
-			t.Helper()
-			for _, request := range []string{`PUT /v1/tables/t/new "x"`, `PUT /v1/documents/live/new []`, `POST /v1/malloc {"size":16}`} {
-				if w := a.Send(0, request); w.Code != http.StatusInsufficientStorage {
-					t.Errorf("%s: %d %.300s", request, w.Code, w.Body)
-				}
+		testcluster.Must[client.Restored](t)(heap.Restore(ctx, old.ID))
+
+		for _, request := range []string{`PUT /v1/tables/t/new "x"`, `PUT /v1/documents/live/new []`, `POST /v1/malloc {"size":16}`} {
+			if w := a.Send(0, request); w.Code != http.StatusInsufficientStorage {
+				t.Errorf("%s: %d %.300s", request, w.Code, w.Body)
 			}
 		}
-		refusesGrowth()
-		a.Do(t, "PUT /v1/tables/t/k0 "+textOfSize(10))
-		testcluster.Must[client.Restored](t)(heap.Restore(ctx, old.ID))
-		refusesGrowth()
-		a.Wait("all keys are back", func() bool { return usedBytes(t, a) >= keys })
+		a.Wait("all keys are back", func() bool { return usedBytes(t, a) >= keyBytes })
 		shrinkAll(t, a)
 		a.Do(t, "DELETE /v1/tables/seen", `PUT /v1/tables/t/new "x"`)
 	})

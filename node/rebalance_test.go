@@ -13,8 +13,7 @@ import (
 // REBALANCE4: company 1 is full. Company 2 looks half empty, but its free space is in gaps that are smaller than the values.
 func TestRefusedMoveIsNotRepeated(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		// Format 5 moves nothing while the heap is being prepared.
-		a := testcluster.NewAPI(t, 1, testcluster.Format(5), testcluster.Companies(2), func(s *message.Settings) { s.Memory = 2 << 20 })
+		a := testcluster.NewAPI(t, 1, testcluster.Companies(2), func(s *message.Settings) { s.Memory = 2 << 20 })
 		heap, ctx := a.Nodes[0].Heap(), t.Context()
 		a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"text"}`)
 		var blocks []message.Addr
@@ -48,7 +47,6 @@ func TestRefusedMoveIsNotRepeated(t *testing.T) {
 				t.Fatalf("%d %s", w.Code, w.Body)
 			}
 		}
-		testcluster.Must[int](t)(heap.Raise(ctx))
 
 		table := func() *message.Table { return a.Nodes[0].CachedDirectory().Table("t") }
 		a.Wait("the first move has ended", func() bool { x := table(); return x.Moves > 0 && x.Move == nil })
