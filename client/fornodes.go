@@ -257,12 +257,8 @@ func (f ForNodes) Roomiest(size uint64) (message.CompanyID, bool) {
 // SetFreeSpace sets this client's estimate of a company's free space, on which Roomiest bases its choice.
 func (f ForNodes) SetFreeSpace(c message.CompanyID, bytes uint64) { f.h.setFreeSpace(c, bytes) }
 
-// Raise commits the upgrade of the cluster to the newest format that this program knows, and returns that format. The launcher
-// calls it after it has prepared the files. If there is a launcher, use Control.Upgrade.
+// Raise gives the cluster the latest data format, and returns that format. It fails if a running member lacks it.
 func (f ForNodes) Raise(ctx context.Context) (format int, err error) {
-	if err := f.CheckUpgrade(ctx); err != nil { // a leader with an older program would log UPGRADE without this check
-		return 0, err
-	}
 	m := message.New(message.UPGRADE)
 	m.Value = directory.Latest
 	a, err := rpc.Ask(ctx, caller(f), directoryCompany, m)

@@ -18,6 +18,10 @@ const (
 	// versionWithWeight is the version of a batch that also records a weight above 1. Its time may be 0.
 	versionWithWeight = 4
 	maxFormat         = math.MaxUint16 // the largest cluster format that a batch may record
+
+	// Stored logs have batches of every format, and each format has only the headers that existed at its time.
+	firstRecordedFormat = 6
+	firstWeightedFormat = 9
 )
 
 // Batch is the payload of one Raft entry: messages that were queued at the same time, in order of arrival.
@@ -35,16 +39,16 @@ type Batch struct {
 	// is recorded only together with Format.
 	Now uint64
 	// Weight is the factor by which the company's limits are multiplied for this entry, at most MaxWeight, because the company
-	// takes the data of others. It is recorded only from HostPackingFormat on and above 1, and otherwise decodes as 0.
+	// takes the data of others. It is recorded only from format 9 on and above 1, and otherwise decodes as 0.
 	Weight int
 }
 
 // AppendHead appends the batch's header to buf. The caller must then call AppendMessage count times.
 func (b *Batch) AppendHead(buf []byte, count int) []byte {
 	switch {
-	case b.Format < RecordedFormat: // below format 6, the cluster's programs may be able to read only version 1
+	case b.Format < firstRecordedFormat:
 		buf = append(buf, Version)
-	case b.Format >= HostPackingFormat && b.Weight > 1:
+	case b.Format >= firstWeightedFormat && b.Weight > 1:
 		buf = append(buf, versionWithWeight)
 		buf = binary.AppendUvarint(buf, uint64(b.Format))
 		buf = binary.AppendUvarint(buf, b.Now)
@@ -127,7 +131,7 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	var format, now, weight uint64
 	if b[0] >= versionWithFormat {
 		format = r.uvarint()
-		if format < RecordedFormat || format > maxFormat {
+		if format < firstRecordedFormat || format > maxFormat {
 			r.fail("invalid batch: version %d does not allow cluster format %d", b[0], format)
 		}
 	}
@@ -140,7 +144,7 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	}
 	if b[0] == versionWithWeight {
 		weight = r.uvarint()
-		if format < HostPackingFormat || weight < 2 || weight > MaxWeight {
+		if format < firstWeightedFormat || weight < 2 || weight > MaxWeight {
 			r.fail("invalid batch: cluster format %d does not allow weight %d", format, weight)
 		}
 	}

@@ -7,10 +7,10 @@ func TestBatchWeight(t *testing.T) {
 		format, weight, want int
 		now                  uint64
 	}{
-		{format: HostPackingFormat - 1, weight: 5},
-		{format: HostPackingFormat, weight: 1},
-		{format: HostPackingFormat, weight: 5, want: 5},
-		{format: HostPackingFormat, weight: MaxWeight, want: MaxWeight, now: 1e12},
+		{format: firstWeightedFormat - 1, weight: 5},
+		{format: firstWeightedFormat, weight: 1},
+		{format: firstWeightedFormat, weight: 5, want: 5},
+		{format: firstWeightedFormat, weight: MaxWeight, want: MaxWeight, now: 1e12},
 	} {
 		b := Batch{Format: row.format, Weight: row.weight, Now: row.now}
 		got, err := DecodeBatch(b.AppendHead(nil, 0))
@@ -19,7 +19,7 @@ func TestBatchWeight(t *testing.T) {
 		}
 	}
 
-	tooHeavy := Batch{Format: HostPackingFormat, Weight: MaxWeight + 1}
+	tooHeavy := Batch{Format: firstWeightedFormat, Weight: MaxWeight + 1}
 	if _, err := DecodeBatch(tooHeavy.AppendHead(nil, 0)); err == nil {
 		t.Errorf("weight %d was accepted, want an error", tooHeavy.Weight)
 	}

@@ -79,7 +79,7 @@ func TestBatchRoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b.Format < RecordedFormat { // older programs must be able to read the entry
+		if b.Format < firstRecordedFormat { // older programs must be able to read the entry
 			if buf[0] != 1 || got.Format != 0 {
 				t.Fatalf("format %d was written as version %d and read as format %d", b.Format, buf[0], got.Format)
 			}

@@ -11,7 +11,7 @@
 //
 //   - A request is logged if it goes through a Raft log, as every change of a company or of the directory does.
 //   - "Format N" is the cluster's data format: the version of its files and of the rules by which it applies log entries. An
-//     upgrade raises it. "From format 7 on" marks what only such clusters support. format.go lists what each format added.
+//     upgrade raises it.
 //   - A session is the life of one process of a node, from its start to its end. Its number increases with every start.
 //   - A step is a variant of an operation, which the field value selects.
 //
@@ -62,7 +62,7 @@
 //	7    address   varint   heap address
 //	8    size      varint   bytes, or as the op defines
 //	9    value     varint   the operand or result of ADD and CAS, or as the op defines
-//	10   data      string   up to 1 MiB (MaxData); in CHANGE, PREPARE and LOOK, 4 MiB in format 8, then 32 MiB (MaxPartBytes)
+//	10   data      string   up to 1 MiB (MaxData); in CHANGE, PREPARE and LOOK, 32 MiB (MaxPartBytes)
 //	11   company   varint   the company to which the sender believes the address belongs, up to 64 (MaxCompany)
 //	12   epoch     varint   the epoch of the sender's directory: in DIRECTORY, FREE and replies
 //	13   term      varint   the sender's Raft term, in TERM and in replies; or as the op defines
@@ -74,18 +74,18 @@
 //	19   path      a varint count, up to 256 (MaxPath); then the nodes that a traced message passed through as varints
 //	20   token     varint   identifies the lease under which the request is made, or a run
 //	21   length    varint   the duration of a lease in milliseconds, or as the op defines
-//	22   key       varint   from format 7 on: hash of the request's idempotency key; section 4
-//	23   attempt   varint   from format 7 on: identifies one attempt under that key, up to 32 bits
-//	24   age       varint   from format 7 on: milliseconds since the request was first sent, up to 32 bits
-//	25   caller    varint   from format 9 on: for whom a node sends or logs the request; section 21
-//	26   checks    from format 9 on: a varint count, up to 131072 (MaxNameChecks); then address, tag and seen of each name
+//	22   key       varint   hash of the request's idempotency key; section 4
+//	23   attempt   varint   identifies one attempt under that key, up to 32 bits
+//	24   age       varint   milliseconds since the request was first sent, up to 32 bits
+//	25   caller    varint   for whom a node sends or logs the request; section 21
+//	26   checks    a varint count, up to 131072 (MaxNameChecks); then address, tag and seen of each name
 //	               check as varints, and its name as a byte string: section 23
 //
 //	flag  name          meaning
 //	1     NeedCallback  send ALIVE before starting the work
 //	2     Traced        the reply's path lists the nodes that the request passed through
 //	4     PartOf        address is a backing address in a block of txn, not a user's address: section 5
-//	8     Exclusive     a write lease; without the flag, a read lease. From format 7 on, in CHANGE and PREPARE it means
+//	8     Exclusive     a write lease; without the flag, a read lease. In CHANGE and PREPARE it means
 //	                    Deferrable: a company that lacks the space replies Busy. The leader sets it
 //	16    WriteBack     the lease holder may buffer writes: section 10
 //	32    Confirm       a READ must be confirmed by a majority, even if the leader has a leader lease: section 10
@@ -150,7 +150,7 @@
 // clients and about a million replies. Beyond that, it evicts the least recently active client first. A request without a client
 // ID is applied every time it arrives.
 //
-// From format 7 on, a company or the directory replies TooOld to a request whose reply it may have evicted, provided that the
+// A company or the directory replies TooOld to a request whose reply it may have evicted, provided that the
 // request has one of the following fields (see Attempt). Without them, a retry looks like a new request, and is applied again.
 //
 //   - Age: the time since the request was first sent. A client sets it in every copy that follows one which may have been applied.
@@ -165,7 +165,7 @@
 // A request that is not logged may also carry a client and seq, if Message.Repeatable is true for it. Copies that arrive while
 // the node is still executing it share that execution and its reply.
 //
-// From format 6 on, the directory also deduplicates requests. It stores every reply except Busy and Stale for 15 minutes of its
+// The directory also deduplicates requests. It stores every reply except Busy and Stale for 15 minutes of its
 // clock, regardless of low, up to the newest 65536 replies and 32 MiB. If a request has a token, the reply repeats the token and
 // the data of the request that was applied.
 //
@@ -454,8 +454,8 @@
 //   - It does not trust the value in the client's REGPUT. It stores the value of a replica whose tag is at least the request's,
 //     and replies Conflict if it finds none. The client then restarts the read.
 //
-// From format 6 on, the hello of a Raft or bulk connection between nodes has the cluster's format in its version byte.
-// Older programs refuse such a hello, so they never receive an entry that they cannot apply.
+// The hello of a Raft or bulk connection between nodes has the cluster's format in its version byte.
+// A program that lacks that format refuses the hello, so it never receives an entry that it cannot apply.
 //
 // After the hello, the client sends request frames, whose payload is an encoded message. It may pipeline requests, and replies
 // arrive in any order. For a request with the flag NeedCallback, the node first sends an alive frame. While a frame from the
@@ -465,14 +465,12 @@
 // another destination, up to 4096 requests per client at a time. If it cannot forward one, it sends a failed frame: u8 code, u8 1
 // if the request may have arrived or 0 if it certainly did not, and the reason as text.
 //
-// A node learns how old a client is by sending it a request that older clients do not know, and which they refuse with
-// InvalidArgument:
+// A client that needs no challenge states the newest data format that it supports as the incarnation of its hello. To any other,
+// the node sends one request, FORMAT with the field caller, and until the reply serves only a TEST with ID 0. A client from before
+// format 9 cannot decode that field, and replies InvalidArgument. The node then refuses all its requests as Unsupported.
 //
-//   - When a client first uses keys or snapshots, the node sends it FORMAT, once. Clients from before format 6, which cannot follow
-//     keys that have moved to another company, reply InvalidArgument. Others reply Unsupported. A client must reply before it can
-//     watch documents or read snapshots in which keys have moved.
-//   - While members of the registers are down, a node may also send a client one REGLAYOUT. Clients from before format 8 reply
-//     InvalidArgument, and then get a register configuration without those members (docs/design/registers.md).
+// The protocol grows only by additions, so that the clients of the previous release need no code of their own on a node. A number
+// never changes its meaning, and a node sends a new field or code only in reply to a request that shows that the client knows it.
 //
 // A node closes a connection if it receives anything other than a frame, or if the client reads nothing of its replies for 10 s.
 // It accepts 4096 connections. Package transport describes the rest: connection classes, relaying and Raft's frames.
@@ -487,10 +485,10 @@
 //	                                               fits. Length: section 16. With the setting "packed", a successful
 //	                                               reply has hints, as do those to RESERVE and to a BATCH of MALLOC: length
 //	                                               is the free space, and epoch that of the last WIDEN or a later one.
-//	                                               From format 8 on, these three requests may have one block. The company
+//	                                               These three requests may have one block. The company
 //	                                               then only stores the reply Elsewhere, with that block's address
 //	 5  FREE         company, address              size. If it spans companies: txn and blocks, see section 5.
-//	                                               Data, from format 7: the name that the allocation must have
+//	                                               Data: the name that the allocation must have
 //	 6  WRITE        company, address, size, data  address, size. Size is the length of data: 1 byte to 1 MiB
 //	 7  READ         company, address, size        address, size, data. 1 byte to 1 MiB
 //	30  CAS          company, address, size: the   value: the old number; size: 1 if it was replaced. The number is the 8
@@ -501,9 +499,9 @@
 //	 9  TABLE        company, address, value       data: the allocations from address on, at most value and at most
 //	                                               1000 (JSON); value: the address from which to continue, or 0.
 //	                                               A block in the request is returned with size: the number of extents here
-//	                                               whose home is the block's company. An older node returns no block.
+//	                                               whose home is the block's company.
 //	                                               With size 1, a row also has its name and the sizes of the holes next to
-//	                                               it; older nodes ignore that
+//	                                               it
 //	14  LEADER       company, value                transfers the leadership to node value
 //	15  WHOISLEADER  company                       op 16 LEADER_OK with final, term, and value: the ms without a leader
 //	                                               before this one; or op 17 LEADER_AGAIN if the leader is unknown, with
@@ -525,7 +523,7 @@
 //	86  SPACE        company, value                data (Layout, JSON): how full the company's window is. A node spends at
 //	                                               most 1% of its time on this, and repeats its last reply in between.
 //	                                               With value 1, data (JSON) has the replica's blocks and free ranges
-//	                                               instead, in a form that may change between releases; older nodes ignore it.
+//	                                               instead, in a form that may change between releases.
 //	                                               With value 2, address and size, the replica replies as to a TABLE with
 //	                                               size 1 for at most size rows, from its own copy, which may be out of date
 //	47  REGCHANGE    data, size                    to company 0. Data lists the nodes that are to store registers (JSON);
@@ -545,9 +543,9 @@
 //	80  NAME             data, value               to company 0. Data: a name and its address (Name, JSON); value 1:
 //	                                               remove the name, if it has that address or the address is 0
 //	104 TABLEADD, 105 TABLEDROP  data              to company 0. Data: the table (Table, JSON); a drop needs only name and id.
-//	                                               From format 7 on, "companies": 1 asks for a packed table (PackTable).
-//	                                               From format 9 on, -1 asks for one that is packed by hosts (PackTableByHosts).
-//	                                               From format 8 on, the node sets the length of a drop to its version floor
+//	                                               "companies": 1 asks for a packed table (PackTable).
+//	                                               -1 asks for one that is packed by hosts (PackTableByHosts).
+//	                                               The node sets the length of a drop to its version floor
 //	128 TABLEMOVE        data, value               to company 0. Data: a move of slots (TableMove, JSON); value 0 begins it,
 //	                                               1 ends it, 2 cancels it. A move with "after" begins only if no other
 //	                                               move has begun since it was planned

@@ -10,8 +10,7 @@
 // votes since the event in the request. A node records votes and operations only while it has viewers, so the first reply has
 // none.
 //
-// A viewer waits 50 ms between two requests to a node. A node with 256 pending requests replies Busy. An older node, which does
-// not know the operation, replies InvalidArgument; the viewer then polls STATUS once a second.
+// A viewer waits 50 ms between two requests to a node. A node with 256 pending requests replies Busy.
 //
 // # 15. Snapshots
 //
@@ -90,14 +89,14 @@
 //	CHANGE  company, txn, blocks, data, index  to the home: validates, applies and decides in one entry. Blocks lists the
 //	                                  participants. Index is any log index of the home from when the transaction began. Aborted
 //	                                  means that the heap was restored since, or that others aborted the transaction
-//	COMMITPREPARED company, txn       to each participant: applies the prepared items. From format 6 on, length is the
+//	COMMITPREPARED company, txn       to each participant: applies the prepared items. Length is the
 //	                                  last key's version
 //	FINISH  company, txn              to the home: all participants have committed
 //
-// A PREPARE whose only item is a CheckKeys of size 0 locks that key range against new changes. From format 6 on, it is granted
+// A PREPARE whose only item is a CheckKeys of size 0 locks that key range against new changes. It is granted
 // even while transactions that were prepared earlier change keys in the range.
 //
-// From format 6 on, each entry has a work budget. The reply to a CHANGE or PREPARE that exceeds the remaining budget is Busy.
+// Each entry has a work budget. The reply to a CHANGE or PREPARE that exceeds the remaining budget is Busy.
 //
 // ABORT aborts a prepared transaction, and OUTCOME asks the home for its decision, as in section 5.
 //
@@ -137,26 +136,26 @@
 //
 // If a prepared transaction changes a key, its row says so, and the client must read the key with GET.
 //
-// From format 6 on, a key may have a deadline in Unix milliseconds. A SetKey sets it with a TTL or a deadline, and clears it
+// A key may have a deadline in Unix milliseconds. A SetKey sets it with a TTL or a deadline, and clears it
 // otherwise. An ExtendKey gives an existing key a new TTL and keeps its version. A TTL counts from the time that the leader
 // stamps on the entry of the CHANGE or PREPARE (Batch). A SetKey or DropKey with a version moves a key between companies.
 //
 //	REAP    company, data             from a leader into its log: up to 512 DropKey items. Each removes its key if the key still
 //	                                  has the item's version and deadline, and no prepared transaction needs it
-//	COMPACT company, data             from a leader into its log, from format 8 on: CheckKey items, whose values move into a new
+//	COMPACT company, data             from a leader into its log, CheckKey items, whose values move into a new
 //	                                  arena (a range of addresses that stores values) if that frees pages. Without data, it
 //	                                  releases free pages of arenas. Versions do not change
 //
-// From format 7 on, an ExtendKey without a TTL clears the deadline, and a SetKey can keep the key's deadline (Item.KeepDeadline)
+// An ExtendKey without a TTL clears the deadline, and a SetKey can keep the key's deadline (Item.KeepDeadline)
 // or add to its value (Item.Counter). Such a SetKey sees the earlier items of its request. If it is the last item of a CHANGE, the
 // reply to an increment has the sum in size, and the milliseconds until the key expires in token. InvalidArgument: the value is not
 // an integer. OutOfBounds: the sum overflows. Missing: there is no key whose deadline a plain SetKey could keep.
 //
-// From format 7 on, a CHANGE without a txn may have checks and then one DropKeys. It deletes the first keys of a range within one
+// A CHANGE without a txn may have checks and then one DropKeys. It deletes the first keys of a range within one
 // table, as many as one bounded step allows, and at least one if there is any. The reply has their number in value, and the number of
 // keys that remain in the range in size.
 //
-// From format 6 on, the slots of a table can move between companies (package slots), so a client may ask the wrong one:
+// The slots of a table can move between companies (package slots), so a client may ask the wrong one:
 //
 //   - A company replies Elsewhere to a GET, LOOK, CHANGE or PREPARE about a key that it does not own. Value is the company to ask,
 //     and blocks say which items belong where. A GET has no item, so it carries its Item.Route in value.
@@ -184,7 +183,7 @@
 // of the checks: the reply has the original report, or no data if the document no longer has that report. To change a document in
 // a larger transaction, the client merges the edit itself and sets the key.
 //
-// From format 6 on, the reply to an edit with low 1, or from a leader's memory (section 20), has the document's hash in the low
+// The reply to an edit with low 1, or from a leader's memory (section 20), has the document's hash in the low
 // 32 bits of size. Bit 32 is then set, to say that the hash is present.
 //
 // A lock is a key with a TTL in the table LockTable, in company 1, and its fencing token is the key's version. A CHANGE acquires
@@ -229,8 +228,7 @@
 //
 // A FEED with length 2 is for watches on keys. The owner then also records the type, the deadline and, up to 16 KiB, the value of
 // each key that is set in the tables of data. A row has them in place of an edit (FeedValue), or has nothing there if they were
-// not recorded. The reply's token is the owner's clock in Unix milliseconds. An older release replies with plain rows and token
-// 0.
+// not recorded. The reply's token is the owner's clock in Unix milliseconds.
 //
 // A namespace that mirrors a namespace of another cluster fetches documents only on demand:
 //
@@ -256,7 +254,7 @@
 // The reply's data has one byte for each row: 0 if it was written to the log; 1 if the log has another version, or a transaction
 // needs the key; 2 if there is not enough space. A row for each key with a new version follows, up to 512 KiB.
 //
-// From format 6 on, a row's index may be the length of a batch of replies that precedes the document in its data. These are the
+// A row's index may be the length of a batch of replies that precedes the document in its data. These are the
 // replies that the leader gave from memory (client, seq, low, status, text, value, length, size). If the row is written, the
 // company stores them for deduplication (section 4).
 //
@@ -264,7 +262,7 @@
 // the rows for the keys with new versions. A client that has seen a version later than a row's Before has seen lost changes. A
 // client that has exactly that version has the current content.
 //
-// From format 7 on, the token of a PAGEOUT is a version up to which the log then has all changes. The company therefore knows
+// The token of a PAGEOUT is a version up to which the log then has all changes. The company therefore knows
 // which versions each of its last 64 leaders may have lost. A reply to FEED that starts a new cursor ends with one row without a
 // key for each such range: the versions between the row's Before and its Version. A document's own row takes precedence.
 //
@@ -293,15 +291,15 @@
 //	        token, length                    step. The reply has a count in size, or the bytes in data. NotAllocated: the
 //	                                         page is not touched. Nodes do not deduplicate it, so a write is sent once
 //
-// From format 6 on, a mapping can have a File: the exact size, mode and owner of a POSIX shared memory object. MapCreate
+// A mapping can have a File: the exact size, mode and owner of a POSIX shared memory object. MapCreate
 // allocates an empty one, and MapChange changes it and starts a new epoch. Both have a FileChange in their MapStep.
 //
-// From format 8 on, MapCreate with a Reserve creates a scratch mapping: the heap of a parallel program (`dmalloc run -n`). Heap
+// MapCreate with a Reserve creates a scratch mapping: the heap of a parallel program (`dmalloc run -n`). Heap
 // snapshots omit it, and MapClose with Scratch discards it unsaved. A MapJoin without Scratch is Unsupported.
 //
 // A scratch mapping whose File has an owner is protected: it is the memory of a program that runs with --threads. A request that
 // would read, change, map or free it is Forbidden unless its caller is 1 (an admin), or 2 plus the owner's uid. LEASE is always
-// Forbidden. The node that accepts a request sets the caller. From format 9 on, messages between nodes and log entries carry it.
+// Forbidden. The node that accepts a request sets the caller. Messages between nodes and log entries carry it.
 //
 // In a cluster with certificates, RENEW and the steps from MapJoin on need a node's certificate.
 //

@@ -2,7 +2,7 @@
 //
 // A name, such as "config", lets any client find an allocation. It must be unique in the cluster, so the directory (company 0)
 // records it. It must also vanish at the instant at which its allocation is freed, which only the allocation's company can
-// ensure. From format 6 on, both therefore store it. docs/design/names.md explains the design.
+// ensure. Both therefore store it. docs/design/names.md explains the design.
 //
 //   - The company stores the name with the allocation, together with a tag: a number that identifies this use of the name, and
 //     that the company never reuses.
@@ -12,8 +12,7 @@
 //     allocation or removes the name, or when the directory refuses the name.
 //   - An entry counts only while its tag is live. The entry of an ended tag stays in the index until it is purged.
 //
-// Format 5 has no tags: Directory.Names has all names, and a client reads them with DIRECTORY value 1. After an upgrade, such an
-// entry has no tag, and always counts. From format 6 on, Directory.Names lists at most MaxListedNames entries of the index, and
+// An entry that data format 5 has stored has no tag, and always counts. Directory.Names lists at most MaxListedNames entries of the index, and
 // Directory.MoreNames says that there are others.
 //
 // To look up a name, a client reads its entry with NAMES, and then asks the company of the entry's address with TAGS whether the
@@ -26,7 +25,7 @@
 //	                               the one that the directory has for the company, start again
 //	TAGS   company, data, value 1  TagsNames. The reply's data has the live entries of the addresses in data
 //
-// After a lookup, the allocation may be freed and its address reused. From format 9 on, a request can guard against that with a
+// After a lookup, the allocation may be freed and its address reused. A request can guard against that with a
 // name check (NameCheck), which has the address, the tag, the name, and in seen the index of the reply to TAGS. If the tag of any
 // check has ended, the reply is NotAllocated, and nothing was done.
 //
@@ -42,8 +41,7 @@
 //
 //	MALLOC, COMMIT  data, epoch  data is the name of the new allocation, and epoch that of the client's directory. The request
 //	                             needs a client and a seq. The final reply has the tag in token, also if the directory refused the
-//	                             name; nothing is allocated then. Success without a token means that the cluster has format 5 and
-//	                             has ignored the name
+//	                             name; nothing is allocated then
 //	NAME      data, value, size  to company 0. Data is a Name (JSON) without a tag. Value 0 (NameSet) gives the name to the allocation
 //	                             that starts at the address; unless size is 1 (KnowsIndex), it is refused when Directory.Names is
 //	                             full. Value 1 (NameRemove) removes the name, if it has that address or the address is 0

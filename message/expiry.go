@@ -2,7 +2,6 @@ package message
 
 import (
 	"math"
-	"math/bits"
 	"time"
 )
 
@@ -69,89 +68,4 @@ func TimeLeft(deadline, now uint64) time.Duration {
 		return 0
 	}
 	return time.Duration(max(deadline, now+1)-now) * time.Millisecond
-}
-
-// PartBytes returns the maximum length of the encoded items that a transaction has in one company, in a data format.
-func PartBytes(format int) int {
-	switch {
-	case format >= HostPackingFormat:
-		return MaxPartBytes
-	case format >= LargeTransactionsFormat:
-		return MaxTxBytes
-	}
-	return MaxData
-}
-
-// NeedsFormat6 reports whether a CHANGE or PREPARE has items that clusters with a format before 6 cannot apply.
-func (m *Message) NeedsFormat6() bool { return m.ItemsFormat() >= ExpiryFormat }
-
-// ItemsFormat returns the oldest cluster format that supports all items of a CHANGE or PREPARE: ExpiryFormat, SlotMovesFormat,
-// UpdateFormat, DropKeysFormat, LargeTransactionsFormat, HostPackingFormat, or 0 if they need none of these. Its result for
-// malformed items is unspecified. Leaders call it for every change, so it skims the encoding of AppendItem instead of calling
-// ParseItems, which allocates.
-func (m *Message) ItemsFormat() (format int) {
-	if m.Op != CHANGE && m.Op != PREPARE {
-		return 0
-	}
-	// The encoding of an item is, in this order (items.go):
-	//
-	//	itemUpdate and one more byte    only in an increment, or with KeepDeadline
-	//	the kind byte                   its high bits are the flags itemRoute, itemOf, itemTTL and itemMoved
-	//	Route, Of.Client                of fixed length; each is present only with its flag
-	//	varints                         those that the flags announce, and then those of kind.fields
-	//	byte strings                    those of kind.fields
-
-	r := varintReader{rest: m.Data}
-	n := 0
-	for ; len(r.rest) > 0 && n <= MaxTxItems; n++ {
-		// The first bytes of an item decide which format it needs. UpdateFormat and DropKeysFormat are both 7, and ExpiryFormat
-		// and SlotMovesFormat are both 6, so no assignment here lowers the result.
-		if len(r.rest) > 2 && r.rest[0] == itemUpdate { // the two-byte prefix of an increment or of KeepDeadline
-			format = UpdateFormat
-			r.rest = r.rest[2:]
-		}
-		flags := r.rest[0] & itemFlags
-		kind := ItemKind(r.rest[0] &^ itemFlags)
-		switch {
-		case kind == ExtendKey && flags&itemTTL == 0: // it clears a deadline
-			format = UpdateFormat
-		case kind == DropKeys:
-			format = DropKeysFormat
-		case flags&^itemOf != 0 || kind == MoveKeys: // it has a TTL, a version, a deadline or a route, or it moves keys
-			format = max(format, ExpiryFormat, SlotMovesFormat)
-		}
-
-		// Skip the item. That only requires counting its bytes of fixed length, its varints and its byte strings.
-		skip := 1 // the kind byte
-		numbers := bits.OnesCount(uint(kind.fields() & (hasAddress | hasSize | hasValue)))
-		if flags&itemRoute != 0 {
-			skip++ // Route
-		}
-		if flags&itemOf != 0 {
-			skip += len(ClientID{}) // Of.Client
-			numbers++               // Of.Seq
-		}
-		if flags&itemTTL != 0 {
-			numbers++
-		}
-		if flags&itemMoved != 0 {
-			numbers += 2 // Version and Deadline
-		}
-		r.rest = r.rest[min(skip, len(r.rest)):]
-		for range numbers {
-			r.number()
-		}
-		byteStrings := bits.OnesCount(uint(kind.fields() & (hasKey | hasLast | hasData)))
-		for range byteStrings {
-			r.bytes()
-		}
-	}
-
-	switch { // the limits of the older formats
-	case n > MaxTxItems || len(m.Data) > MaxTxBytes:
-		return HostPackingFormat
-	case n > MaxItems || len(m.Data) > MaxData:
-		return LargeTransactionsFormat
-	}
-	return format
 }

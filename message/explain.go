@@ -96,7 +96,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 		exit:  failedExit,
 	},
 	Unsupported: {
-		means: "The node, shell or cluster does not support the operation. For example, the cluster has no launcher, runs a different version of dmalloc, or uses an older data format.",
+		means: "The node, shell or cluster does not support the operation. For example, the cluster has no launcher, runs a different version of dmalloc, or has not finished a rolling upgrade.",
 		done:  nothingDone,
 		do:    "Killing, reviving, pausing and resuming nodes require a cluster started by `dmalloc up`. Run `doctor --connect` to compare the nodes' versions, or `upgrade` to raise the data format.",
 		exit:  failedExit,

@@ -18,8 +18,8 @@ type FeedRow struct {
 // AppendFeedRow appends the encoding of a row: the length-prefixed key; Index, Version and Before as varints; and the
 // length-prefixed edit.
 //
-// The format had no field for Cause, and older clients must still be able to read it. A row without an edit therefore encodes
-// Cause in the size of the edit's length: that varint is 0, padded with Cause extra bytes. Older clients just read it as 0.
+// Cause has no field of its own. A row without an edit encodes it in the size of the edit's length: that varint is 0, padded with
+// Cause extra bytes.
 func AppendFeedRow(b []byte, r *FeedRow) []byte {
 	b = binary.AppendUvarint(b, uint64(len(r.Key)))
 	b = append(b, r.Key...)

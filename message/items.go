@@ -35,13 +35,12 @@ const (
 	MaxTxItems = 16384
 	MaxTxBytes = 4 << 20
 	// MaxWeight is the largest factor by which those two limits, and others, are multiplied for a company that takes the data of
-	// several, from HostPackingFormat on. A part of a transaction is one Raft entry, which must fit in a replica's queues.
+	// several. A part of a transaction is one Raft entry, which must fit in a replica's queues.
 	MaxWeight = 8
 	// MaxPartItems and MaxPartBytes are therefore the most that a message can have.
 	MaxPartItems = MaxWeight * MaxTxItems
 	MaxPartBytes = MaxWeight * MaxTxBytes
-	// MaxItems is the number of items that one request may have in every format. Before LargeTransactionsFormat, it and MaxData
-	// take the place of MaxTxItems and MaxTxBytes.
+	// MaxItems is the number of items or keys in one step of a long task, such as a move or the removal of a range.
 	MaxItems = 4096
 	// MaxPlain is the size up to which a CheckBytes carries the expected bytes instead of their hash. It is also the size of a
 	// SHA-256 digest, so the Data of a check is never longer.
@@ -69,7 +68,7 @@ const (
 // Item is one check or change that a transaction makes in a company.
 type Item struct {
 	Kind ItemKind
-	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. Its meaning depends
+	// Route says how the client found the company of a table whose keys have moved. Its meaning depends
 	// on the item:
 	//
 	//   - In an item about one key, it is the company that had the key's slot when the table was created, or 0 if that is the
@@ -78,10 +77,10 @@ type Item struct {
 	//     table's companies. In those, it is the number of companies, including the directory, to which the client sends the
 	//     item.
 	Route uint8
-	// KeepDeadline, which needs format 7, makes a SetKey leave the key's deadline as it is. The key must exist, unless the item
+	// KeepDeadline makes a SetKey leave the key's deadline as it is. The key must exist, unless the item
 	// is an increment, whose TTL then applies only if it creates the key.
 	KeepDeadline bool
-	// Counter, which needs format 7, makes a SetKey an increment if it is not 0. Data is then the number to add to the key's
+	// Counter makes a SetKey an increment if it is not 0. Data is then the number to add to the key's
 	// value, in 8 bytes, little endian. A key that does not exist counts as 0.
 	Counter CounterForm
 
@@ -94,8 +93,6 @@ type Item struct {
 	Key     []byte
 	Last    []byte // the end of a range of keys, which is excluded
 	Data    []byte
-
-	// The remaining fields need format 6.
 
 	// TTL is the number of milliseconds after which the key of a SetKey or an ExtendKey expires, measured by the leader's clock.
 	// A SetKey without a TTL clears the key's deadline.
@@ -147,7 +144,6 @@ const (
 
 // itemUpdate precedes a SetKey that depends on the key's present state. The options byte after it has KeepDeadline in its lowest
 // bit, and Counter in the others.
-// Older programs take it for an unknown kind, so they refuse the item instead of applying a plain SetKey.
 const itemUpdate = 0x0f
 
 // IsUpdate reports whether the item is a SetKey that depends on the key's present state.
@@ -486,5 +482,5 @@ func ParseDoubts(b []byte) (all []Doubt, err error) {
 	return all, nil
 }
 
-// ExistingVersion, as the Value of a CheckKey in a CHANGE, accepts every version of a key that exists. It needs format 6.
+// ExistingVersion, as the Value of a CheckKey in a CHANGE, accepts every version of a key that exists.
 const ExistingVersion = 1<<64 - 3

@@ -82,23 +82,11 @@ func TestItems(t *testing.T) {
 func FuzzItems(f *testing.F) {
 	for i := range someItems {
 		f.Add(encodeItems(someItems[:i+1]))
-		f.Add(encodeItems(someItems[i : i+1])) // alone, so that an earlier item does not decide ItemsFormat
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		all, err := ParseItems(b)
 		if err == nil && !bytes.Equal(encodeItems(all), b) {
 			t.Errorf("%x is written as %x", b, encodeItems(all))
-		}
-		want := 0
-		for _, x := range all {
-			if x.IsUpdate() || x.Kind == ExtendKey && x.TTL == 0 || x.Kind == DropKeys {
-				want = 7
-			} else if x.TTL != 0 || x.Version != 0 || x.Deadline != 0 || x.Route != 0 || x.Kind == MoveKeys {
-				want = max(want, 6)
-			}
-		}
-		if got := (&Message{Op: CHANGE, Data: b}).ItemsFormat(); err == nil && got != want {
-			t.Errorf("%x: ItemsFormat is %d, want %d", b, got, want)
 		}
 	})
 }

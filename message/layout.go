@@ -8,7 +8,7 @@ type Layout struct {
 	Free  uint64 `json:"free"`  // bytes of the largest free range that can be allocated
 	AtMS  int64  `json:"at_ms"` // when the map was computed
 	Holes int    `json:"holes"` // free ranges between allocations
-	// Bar shows the addresses in use at a finer scale than the cells. It is nil in the reply of an older node.
+	// Bar shows the addresses in use at a finer scale than the cells.
 	Bar *Bar `json:"bar,omitempty"`
 }
 
@@ -46,7 +46,7 @@ const (
 	SegmentPart    SegmentKind = "part" // a block of an allocation that spans companies
 	SegmentHole    SegmentKind = "hole"
 	SegmentTables  SegmentKind = "tables"  // set aside for the values of tables, documents and locks
-	SegmentUnknown SegmentKind = "unknown" // between the blocks that an older node has listed
+	SegmentUnknown SegmentKind = "unknown" // between the blocks that a node has listed
 	// SegmentReserved is preallocated, belongs to an allocation that is being made or freed, or is the addresses of the blocks
 	// that other companies store for an allocation.
 	SegmentReserved SegmentKind = "reserved"
@@ -58,7 +58,7 @@ const SpaceRows = 2
 // TableDetails is the Size of a TABLE request for rows of the type DetailedAllocation.
 const TableDetails = 1
 
-// DetailedAllocation is an allocation, with its name and the free addresses next to it. An older node reports only the Allocation.
+// DetailedAllocation is an allocation, with its name and the free addresses next to it.
 type DetailedAllocation struct {
 	Allocation
 	Name string `json:"name,omitempty"` // if its company stores one

@@ -2,7 +2,7 @@ package message
 
 // Locks are the keys of a system table that has no entry in the directory. A lock's key is LockTable, the byte TableKeys and
 // the lock's name. Its value is 8 bytes that identify the request that acquired it, followed by the holder's name. Its version is
-// the fencing token. Locks need format 6.
+// the fencing token.
 const (
 	// LockTable is the ID of the system table. No other table may have it.
 	LockTable = "\xfflocks\x00\x01"

@@ -58,14 +58,14 @@ type Mapping struct {
 	// Unlinked is the name of the program that has unlinked the mapping, or empty. If it is set, the allocation is freed when
 	// the mapping ends.
 	Unlinked string `json:"unlinked,omitempty"`
-	// File is set, from format 6 on, for a POSIX shared memory object. Its mapping outlives its members, unless it is unlinked.
+	// File is set for a POSIX shared memory object. Its mapping outlives its members, unless it is unlinked.
 	File *File `json:"file,omitempty"`
 	// Accepted is the log index of the last MapAccept that gave up the pages of a member. A mapd compares it with the value that
 	// it saw before, to notice that a loss was accepted.
 	Accepted uint64 `json:"accepted,omitempty"`
-	// Reserve is, from format 8 on, the size to which a scratch mapping can grow. It is 0 for any other mapping.
+	// Reserve is the size to which a scratch mapping can grow. It is 0 for any other mapping.
 	Reserve uint64 `json:"reserve,omitempty"`
-	// Span is, from format 9 on, the number of bytes that programs can address in a sparse mapping. It is 0 for any other.
+	// Span is the number of bytes that programs can address in a sparse mapping. It is 0 for any other.
 	Span uint64 `json:"span,omitempty"`
 	// Job is a random number that a sparse mapping shares with its accounts: the scratch mappings, one in each company, whose
 	// sizes pay for the pages that programs have touched. It is 0 for any other mapping.
@@ -207,8 +207,8 @@ const (
 	MapReturn            // lower the loan of a range of units to at most Unit.Loan
 	MapSave              // write Data at the offset Size
 	MapExpire            // a member's lease has expired
-	MapCreate            // format 6: allocate and map an empty File in the company whose window contains Address
-	MapChange            // format 6: change the File, and resize the allocation in place
+	MapCreate            // allocate and map an empty File in the company whose window contains Address
+	MapChange            // change the File, and resize the allocation in place
 )
 
 // The queries of MAPS, in its Value.
@@ -334,7 +334,7 @@ type MapdReport struct {
 	Stashed  uint64    `json:"stashed,omitempty"` // bytes that it stores for programs on other nodes
 	Memories []Mapped  `json:"memories,omitempty"`
 	Pages    []PageUse `json:"pages,omitempty"` // the requested page, or the busiest pages
-	// SparsePages is like Pages, for sparse mappings. Older clients would reject their addresses in Pages.
+	// SparsePages is like Pages, for sparse mappings.
 	SparsePages []PageUse `json:"sparse_pages,omitempty"`
 }
 

@@ -22,7 +22,7 @@ const (
 	Receipt                        // add the change to the company's receipt tree: section 18. This is the last available bit
 )
 
-// Deferrable marks a CHANGE or PREPARE that may wait for space, from format 7 on. The leader sets it if space could still be
+// Deferrable marks a CHANGE or PREPARE that may wait for space. The leader sets it if space could still be
 // freed by moving keys to another company. A company that lacks the space then replies Busy instead of OutOfMemory, and does not
 // store that reply, so a retry can succeed. The flag shares the bit of Exclusive, because Flags has no free bit.
 const Deferrable = Exclusive

@@ -44,7 +44,7 @@ const (
 )
 
 // KnowsIndex is a flag in the Size of a NameSet, KEEP or RESTORE. It says that the sender knows that Directory.Names may list
-// only some of the names. Older clients send 0. KnowsSlots is a similar flag, about the slots of tables. The two are equal,
+// only some of the names. KnowsSlots is a similar flag, about the slots of tables. The two are equal,
 // because a KEEP or RESTORE declares both with one Size.
 const KnowsIndex = KnowsSlots
 
@@ -145,7 +145,7 @@ func FreedBy(items []byte) (freed []Addr) {
 }
 
 const (
-	MaxNames = 1 << 20 // the maximum number of names in a cluster, from format 6 on
+	MaxNames = 1 << 20 // the maximum number of names in a cluster
 	// MaxListedNames is the maximum length of Directory.Names, which every node and client copies. In format 5, it limits all
 	// names.
 	MaxListedNames = 1024

@@ -6,7 +6,7 @@ import (
 )
 
 // NameCheck is a condition on a request: the allocation at Address must still have the name that a lookup found there. The company
-// checks it in the same step as it serves the request. Section 23 has the rules. It needs AccessByNameFormat.
+// checks it in the same step as it serves the request. Section 23 has the rules.
 type NameCheck struct {
 	Name    string `json:"name"`
 	Address Addr   `json:"address"`
@@ -17,7 +17,6 @@ type NameCheck struct {
 }
 
 // Reference is the result of looking up a name: the addresses that the name stands for, and how to check that it still does.
-// Before AccessByNameFormat, it has only Name and Address.
 type Reference struct {
 	NameCheck
 	Size uint64 `json:"size"`

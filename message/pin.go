@@ -9,7 +9,7 @@ const (
 	// and OutOfMemory means that the node has too many views of the company.
 	PinOpen = iota
 	// PinRead returns the rows of a view from the key in Data on, encoded as for ScanValues. The reply's Length is 1 if more rows
-	// follow. Missing means that the view has expired. Size may ask for more bytes than usual; older nodes ignore it.
+	// follow. Missing means that the view has expired. Size may ask for more bytes than usual.
 	PinRead
 	// PinClose releases a view.
 	PinClose

@@ -29,8 +29,8 @@ const (
 	MoveCancel = 2 // move back the keys that have already moved
 )
 
-// KnowsSlots is the Size of a KEEP or RESTORE whose sender has preserved the tables' slot maps. Older clients, which do not know
-// of slots, send 0.
+// KnowsSlots is the Size of a KEEP or RESTORE whose sender has preserved the tables' slot maps. Stored logs may have such
+// requests with 0.
 const KnowsSlots = 1
 
 // SlotMove is a transfer of some of a table's slots from one company to another. It is immutable, because copies of the

@@ -207,11 +207,9 @@ func (r Registers) LayoutAt(epoch uint64) RegisterLayout {
 // KnowsLayouts is the Length of a register request whose sender follows Registers.Sites and Registers.NextLayout.
 const KnowsLayouts = 1
 
-// RegistersUnused reports whether no user has written a register, as far as the directory knows. It is false in a format that does
-// not record that. It can be true for a while after the first write, because a node that cannot reach the directory reports late.
-func (d *Directory) RegistersUnused() bool {
-	return d.Format() >= RegisterUseFormat && !d.RegistersUsed
-}
+// RegistersUnused reports whether no user has written a register, as far as the directory knows. It can be true for a while after
+// the first write, because a node that cannot reach the directory reports late.
+func (d *Directory) RegistersUnused() bool { return !d.RegistersUsed }
 
 // MaxReplicas is the maximum number of replicas of a register or a company.
 const MaxReplicas = 9

@@ -11,7 +11,7 @@ import (
 type ScanMode uint64
 
 const (
-	ScanPlain  ScanMode = iota // rows without deadlines, which is all that older clients and nodes know
+	ScanPlain  ScanMode = iota // rows without deadlines
 	ScanKeys                   // rows
 	ScanValues                 // rows with values; the request's Size limits the bytes of all values together
 	ScanCount                  // a Tally

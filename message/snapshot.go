@@ -31,7 +31,7 @@ const (
 )
 
 // SnapIrregular is a bit in the token of a freeze (SnapHold). It tells the nodes that the client may be silent for a long time, so
-// silence does not mean that it has died. Older clients always set it. A client that clears it promises to poll every node once a
+// silence does not mean that it has died. A client that clears it promises to poll every node once a
 // second during the freeze, so the nodes notice its death sooner.
 const SnapIrregular = 1
 
@@ -166,7 +166,7 @@ type Copy struct {
 	// ValueSizes has, for those of Companies that the node has measured, the bytes of keys, values, documents or registers.
 	ValueSizes map[CompanyID]uint64 `json:"value_sizes,omitempty"`
 	// Work counts the bytes of chunks, of any snapshot, that the node has written, checked or deleted since it started. It shows
-	// that the node makes progress. Only the reply about one snapshot has it, and not from older programs.
+	// that the node makes progress. Only the reply about one snapshot has it.
 	Work *uint64 `json:"work,omitempty"`
 	// Verifying is set while the node is reading its chunks of the snapshot. Companies is empty until it has finished.
 	Verifying bool `json:"verifying,omitempty"`
@@ -198,7 +198,7 @@ type SnapshotRecord struct {
 	Format    int         `json:"format,omitempty"` // of the cluster; 0 for format 5
 	// MoreNames is set if the companies may have names that Names does not list. Names has at most MaxListedNames.
 	MoreNames bool `json:"more_names,omitempty"`
-	// Incomplete is set, from format 6 on, if companies were left out.
+	// Incomplete is set if companies were left out.
 	Incomplete bool `json:"incomplete,omitempty"`
 	// Registers is nil if the snapshot has none, as always before format 6.
 	Registers *RegisterSet `json:"registers,omitempty"`

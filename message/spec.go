@@ -13,11 +13,9 @@ type Spec struct {
 	Logged bool
 	// LogText names a logged operation in the lines that `log` shows.
 	LogText string
-	// Format is the oldest cluster format in which a node may propose a logged operation. The node checks it before it
-	// proposes. A state machine must not check it, or old logs would replay differently.
+	// Format is the oldest data format in which a node may propose a logged operation. The node checks it before it proposes.
+	// A state machine must not check it, or old logs would replay differently.
 	Format int
-	// Lacks completes the refusal "the cluster uses data format N, which does not support ...". It is set if Format is above OldestFormat.
-	Lacks string
 	// Receipt is set if a client may ask for a proof that the change was made.
 	Receipt bool
 	// InDoubt is set if the client keeps a request whose outcome is unknown, so that client.Heap.Again can repeat it under the
@@ -89,32 +87,15 @@ const (
 	refuseLate, allowLate  lateRule    = true, false
 )
 
-// formatRule is Spec.Format and Spec.Lacks.
-type formatRule struct {
-	format int
-	lacks  string
-}
-
-// since is the rule for an operation that a format introduced. Every new logged operation needs it, because owners that
-// run an older program would refuse an entry that the others apply.
-func since(format int, lacks string) formatRule { return formatRule{format, lacks} }
-
-var (
-	// anyFormat lets a node propose the operation in every cluster.
-	anyFormat = formatRule{format: OldestFormat}
-	// checkedOnApply is for the directory's operations of format 5. A node proposes them in every cluster, and the
-	// directory checks the format when it applies them.
-	checkedOnApply = anyFormat
-
-	// withTransactions is the rule of the operations that came with transactions.
-	withTransactions = since(TransactionsFormat, "transactions or tables")
-)
+// anyFormat is the Spec.Format of an operation that the previous release has. A newer logged operation names its format instead,
+// because an owner that runs that release could not apply it.
+const anyFormat = PreviousFormat
 
 // logged builds the row of an operation that goes through a log. Such an operation is never safe to run late. It is not
 // Repeatable either, because the log deduplicates it.
 func logged(
 	name string, to Target, from Sender, role Access, logText string,
-	receipt receiptRule, doubt doubtRule, f formatRule,
+	receipt receiptRule, doubt doubtRule, format int,
 ) Spec {
 	return Spec{
 		Name:        name,
@@ -123,8 +104,7 @@ func logged(
 		Access:      role,
 		Logged:      true,
 		LogText:     logText,
-		Format:      f.format,
-		Lacks:       f.lacks,
+		Format:      format,
 		Receipt:     bool(receipt),
 		InDoubt:     bool(doubt),
 		NotLate:     true,

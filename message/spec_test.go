@@ -33,10 +33,8 @@ func (s *Spec) problem() string {
 		return "logged, but its target has no log"
 	case s.LogText == "":
 		return "logged, but no log text"
-	case s.Format < OldestFormat:
+	case s.Format < PreviousFormat:
 		return "logged, but no format"
-	case (s.Format > OldestFormat) != (s.Lacks != ""):
-		return "a format above the oldest needs a text that says what older formats lack, and no other does"
 	case (s.Receipt || s.InDoubt) && s.Target != ToCompany:
 		return "only requests to a company have receipts or are kept in doubt"
 	case s.Receipt && s.From != FromAnyone:
@@ -63,33 +61,24 @@ func TestEveryOperationHasASpec(t *testing.T) {
 	}
 }
 
-// A released binary cannot apply an operation that was added later. Such an operation must therefore name a newer format, or a
-// cluster could log it while an owner still runs that binary.
+// The previous release cannot apply an operation that was added later. Such an operation must therefore name the latest format, or a
+// cluster could log it during a rolling upgrade.
 func TestNewLoggedOperationsNameTheirFormat(t *testing.T) {
-	const lastReleased = 9
-	released := map[int][]Op{ // by Spec.Format
-		3: {MALLOC, FREE, WRITE, CAS, ADD, RESERVE, COMMIT, CONFIRM, ABORT, OUTCOME, DROP, FINISH, NAME, TABLEADD, TABLEDROP,
-			LEASE, RELEASE, EXPIRE, RUN, CLAIM, SETTLE, KEEP, FORGET, RESTORE, SCHEDULE, REGKEY, REGCHANGE, REGDONE, JOBADD,
-			JOBDROP, TERM, MASTER, RECOVER, UPGRADE, ADMIT, RETIRE, DISMISS, GONE, BOOT, MOVE, REPLACE, FOUND, CAPACITY},
-		5: {CHANGE, PREPARE, COMMITPREPARED, PAGEOUT, MAP, SNAP},
-		6: {BATCH, TAG, REAP, TABLEMOVE, RECORD},
-		7: {REGRECOVER, RESOURCES, WIDEN},
-		8: {COMPACT, NEEDS, REPLICAS, REGLAYOUT, REGUSE},
+	released := []Op{
+		MALLOC, FREE, WRITE, CAS, ADD, RESERVE, COMMIT, CONFIRM, ABORT, OUTCOME, DROP, FINISH, NAME, TABLEADD, TABLEDROP,
+		LEASE, RELEASE, EXPIRE, RUN, CLAIM, SETTLE, KEEP, FORGET, RESTORE, SCHEDULE, REGKEY, REGCHANGE, REGDONE, JOBADD,
+		JOBDROP, TERM, MASTER, RECOVER, UPGRADE, ADMIT, RETIRE, DISMISS, GONE, BOOT, MOVE, REPLACE, FOUND, CAPACITY,
+		CHANGE, PREPARE, COMMITPREPARED, PAGEOUT, MAP, SNAP, BATCH, TAG, REAP, TABLEMOVE, RECORD,
+		REGRECOVER, RESOURCES, WIDEN, COMPACT, NEEDS, REPLICAS, REGLAYOUT, REGUSE,
 	}
 	for op := NONE; op.Valid(); op++ {
-		s, was := op.Spec(), 0
-		for format, ops := range released {
-			if slices.Contains(ops, op) {
-				was = format
-			}
-		}
+		s := op.Spec()
+		isReleased := slices.Contains(released, op)
 		switch {
-		case was != 0 && (!s.Logged || s.Format != was):
-			t.Errorf("%s was released as a logged operation of format %d; restore its row", op, was)
-		case was == 0 && s.Logged && s.Format <= lastReleased:
-			t.Errorf("%s is new, but names the released format %d; add a name for format %d to format.go, and pass it to since in the row", op, s.Format, lastReleased+1)
-		case s.Format > LatestFormat:
-			t.Errorf("%s needs format %d, which no cluster can have; raise LatestFormat", op, s.Format)
+		case isReleased && (!s.Logged || s.Format != anyFormat):
+			t.Errorf("%s was released as a logged operation; restore its row", op)
+		case !isReleased && s.Logged && s.Format != LatestFormat:
+			t.Errorf("%s is new, but its row names format %d, want %d", op, s.Format, LatestFormat)
 		}
 	}
 }
@@ -108,8 +97,7 @@ func TestIncompleteSpecsAreFound(t *testing.T) {
 		"unlogged for a log":    unlogged("X", ToDirectory, FromAnyone, Admin, sendOnce, allowLate),
 		"logged without a log":  logged("X", ToNode, FromAnyone, Admin, "x", noReceipt, noDoubt, anyFormat),
 		"no log text":           logged("X", ToCompany, FromAnyone, Admin, "", noReceipt, noDoubt, anyFormat),
-		"no format":             logged("X", ToCompany, FromAnyone, Admin, "x", noReceipt, noDoubt, formatRule{}),
-		"no refusal":            logged("X", ToCompany, FromAnyone, Admin, "x", noReceipt, noDoubt, since(6, "")),
+		"no format":             logged("X", ToCompany, FromAnyone, Admin, "x", noReceipt, noDoubt, 0),
 		"a directory's receipt": logged("X", ToDirectory, FromAnyone, Admin, "x", withReceipt, noDoubt, anyFormat),
 		"a node's receipt":      logged("X", ToCompany, FromNodes, Admin, "x", withReceipt, noDoubt, anyFormat),
 	} {

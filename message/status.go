@@ -26,10 +26,9 @@ type ReplicaStatus struct {
 	Changes uint64 `json:"changes,omitempty"` // changes applied since the process started
 	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
 	Stored uint64 `json:"stored,omitempty"`
-	// InTables is the part of Stored that keys and values take. Older programs do not report it.
+	// InTables is the part of Stored that keys and values take.
 	InTables uint64 `json:"in_tables,omitempty"`
-	// Earlier is an index that the replica had applied HealthyLag ago. Another replica that has not reached it is lagging. It is
-	// nil from an older program.
+	// Earlier is an index that the replica had applied HealthyLag ago. Another replica that has not reached it is lagging.
 	Earlier *uint64 `json:"earlier,omitempty"`
 	// Paused is set on a leader if a restore has kept its company from accepting writes for more than a moment.
 	Paused bool `json:"paused,omitempty"`
@@ -59,7 +58,7 @@ type NodeStatus struct {
 	Incarnation uint64          `json:"incarnation"`
 	UptimeMS    int64           `json:"uptime_ms"`
 	Memory      uint64          `json:"memory"`               // resident bytes of the process
-	MemoryUse   *MemoryUse      `json:"memory_use,omitempty"` // the breakdown of Memory; nil from an older program
+	MemoryUse   *MemoryUse      `json:"memory_use,omitempty"` // the breakdown of Memory
 	Cache       CacheStatus     `json:"cache"`                // pages cached under leases
 	CaughtUp    bool            `json:"caught_up"`
 	Stopping    bool            `json:"stopping,omitempty"` // it is handing over its work before a planned stop
@@ -82,16 +81,14 @@ type NodeStatus struct {
 	// Delays are the artificial delays that a topology or a fault adds to the frames that this node sends to its neighbors. They
 	// do not include the network's own latency.
 	Delays []Delay `json:"delays,omitempty"`
-	// Certificates is nil without TLS, and from an older program.
+	// Certificates is nil without TLS.
 	Certificates *CertificateStatus `json:"certificates,omitempty"`
-	// Backup is nil without a snapshot schedule, and from an older program.
+	// Backup is nil without a snapshot schedule.
 	Backup *BackupStatus `json:"backup,omitempty"`
 	// Paging is nil unless programs on this node have paged out parts of their heaps.
 	Paging *PagingStatus `json:"paging,omitempty"`
-	// Missing lists the copies that the node should store but lacks. An older program does not report them.
+	// Missing lists the copies that the node should store but lacks.
 	Missing []MissingCopies `json:"missing_copies,omitempty"`
-	// OldClient says that a client from before format 6 uses tables or snapshots through this node, or did a short time ago.
-	OldClient bool `json:"old_client,omitempty"`
 	// Unstarted lists the replicas of new generations that have failed to start. Only Company, Replica and State are set.
 	Unstarted []ReplicaStatus `json:"unstarted,omitempty"`
 }
@@ -155,7 +152,7 @@ type Tenure struct {
 	ToMS    int64     `json:"to_ms"`   // 0 while it is still the leader
 	GapMS   int64     `json:"gap_ms"`  // how long the company had no leader before
 	// EndSeenBy is "leader", "follower" or "nobody". With "nobody", the tenure may have lasted beyond ToMS, so the gap after it is an
-	// upper bound. It is empty while the tenure lasts, and if an older version recorded its end.
+	// upper bound. It is empty while the tenure lasts.
 	EndSeenBy string `json:"end_seen_by,omitempty"`
 }
 
@@ -171,7 +168,7 @@ type LogLine struct {
 	// StoredKey is the key that the operation changed, with its table's ID. It does not leave the node.
 	StoredKey string `json:"-"`
 
-	// The remaining fields are set only for a LogRequest with Details, and never by an older program.
+	// The remaining fields are set only for a LogRequest with Details.
 	Table     string `json:"table,omitempty"` // the table or namespace
 	Key       string `json:"key,omitempty"`
 	AppliedUS int64  `json:"applied_us,omitempty"` // when the node applied it, in Unix microseconds; a restart applies it again

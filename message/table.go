@@ -17,12 +17,10 @@ const (
 )
 
 // PackTable, as the Companies of a TABLEADD, asks a packed cluster to create the table in only the companies that are in use. (A
-// packed cluster fills its companies one after another: see Settings.Packed.) Clients before format 7 do not ask, because some of
-// them cannot follow the moves that such a table needs when it grows.
+// packed cluster fills its companies one after another: see Settings.Packed.)
 const PackTable = 1
 
-// PackTableByHosts is like PackTable, but also packs the companies whose owners only share their hosts. Clients before
-// HostPackingFormat do not ask for that, because they would refuse the larger transactions that such a company accepts.
+// PackTableByHosts is like PackTable, but also packs the companies whose owners only share their hosts.
 const PackTableByHosts = -1
 
 // Table is the directory's definition of a key-value table. Package tables defines the meaning of Key and Types.
@@ -44,7 +42,7 @@ type Table struct {
 	// Move is the move in progress, or nil. Moves counts those that have begun.
 	Move  *SlotMove `json:"move,omitempty"`
 	Moves uint64    `json:"moves,omitempty"`
-	// Legacy marks a table that predates format 6 and has not moved. Its users may have clients that cannot follow a move.
+	// Legacy marks a table that predates format 6 and has not moved. It has no effect, but is part of the replicated state.
 	Legacy bool `json:"legacy,omitempty"`
 	// Pager is set if and only if the values are documents, in which case the table is a namespace.
 	Pager *Pager `json:"pager,omitempty"`
@@ -111,7 +109,7 @@ func (d *Directory) FindTable(name string) (int, bool) {
 // TableDrop is the data of a TABLEDROP.
 type TableDrop struct {
 	Table
-	// Generations is [Directory.Generations] from before the client deleted the keys. From format 7 on, the directory refuses
+	// Generations is [Directory.Generations] from before the client deleted the keys. The directory refuses
 	// the drop with Stale if that has changed, because the keys may be back.
 	Generations *uint64 `json:"generations,omitempty"`
 }

@@ -5,7 +5,7 @@ package message
 // code that uses it, and no field may exceed its default.
 type Thresholds struct {
 	// These decide the results of log entries or the hashes of chunks, so all replicas must agree on them.
-	RetryRecords   int `json:",omitempty"` // clients that a company remembers, and replies that the directory does; from format 7 on
+	RetryRecords   int `json:",omitempty"` // clients that a company remembers, and replies that the directory does
 	EntryWorkBytes int `json:",omitempty"` // work after which an entry refuses further transactions and edits
 	DropKeyBytes   int `json:",omitempty"` // of the keys that one entry deletes from a range
 	ReapKeys       int `json:",omitempty"` // expired keys that one request removes

@@ -9,7 +9,7 @@ import "time"
 // a raw number from the sender, whose range the receiver must check. Section numbers refer to the specification in doc.go and
 // doc_*.go.
 
-// DirectoryReply is the reply to a DIRECTORY that reads the node's copy. An older program leaves it zero.
+// DirectoryReply is the reply to a DIRECTORY that reads the node's copy.
 type DirectoryReply struct {
 	Generations uint64        // the greatest Directory.Generations that the node has seen
 	Known       time.Duration // for how long, at least, those generations have been in force; not validated
@@ -185,7 +185,7 @@ func (m *Message) PingRequest() PingRequest {
 type PingReply struct {
 	Echo         uint64
 	ShuttingDown bool // only if the request asked
-	Holding      bool // the company Held is under the injected fault `raft hold`; an older node never says so
+	Holding      bool // the company Held is under the injected fault `raft hold`
 	Held         CompanyID
 }
 

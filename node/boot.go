@@ -25,6 +25,8 @@ func (n *Node) announceStart() {
 		return
 	}
 
+	n.raiseStoredFormat()
+
 	waiting := n.beginWait("the directory to record this start")
 	for n.ctx.Err() == nil {
 		ctx, cancel := wait.Within(n.ctx, startAttemptTimeout)
@@ -33,9 +35,6 @@ func (n *Node) announceStart() {
 		switch message.CodeOf(err) {
 		case message.Done:
 			n.refreshUntilStartRecorded()
-			if me.Zone != "" && n.directory.Load().Format() < message.ZonesFormat {
-				n.cfg.Log.Warn("the zone has no effect until you run `upgrade`", "zone", me.Zone)
-			}
 			close(n.announced) // tells the failure detector
 			// If registers are signed, add this node's key to the directory's writers now. A failure is harmless: the first write of
 			// a signed register then does it, but needs the directory's leader.
@@ -51,6 +50,20 @@ func (n *Node) announceStart() {
 		select {
 		case <-time.After(200 * time.Millisecond):
 		case <-n.ctx.Done():
+		}
+	}
+}
+
+// raiseStoredFormat raises the format of a cluster that an older release has stored, and retries until that succeeds.
+func (n *Node) raiseStoredFormat() {
+	waiting := n.beginWait("the directory to raise the data format")
+	for n.ctx.Err() == nil && n.directory.Load().Format() < message.PreviousFormat {
+		ctx, cancel := wait.Within(n.ctx, startAttemptTimeout)
+		err := n.upgrade.RaiseToPrevious(ctx)
+		cancel()
+		if err != nil {
+			waiting.failed(err)
+			wait.Sleep(n.ctx, busyInterval)
 		}
 	}
 }

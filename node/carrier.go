@@ -14,6 +14,10 @@ import (
 // Ask sends a request to a node, and passes the reply to s, together with the caller's tag. It returns an ID for Forget, which
 // is 0 for a request to this node.
 func (h host) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64) {
+	if refusal := h.n.upgrade.Premature(m); refusal != nil {
+		s.Done(tag, refusal, nil)
+		return 0
+	}
 	if to != h.n.cfg.ID {
 		return h.n.transport.Ask(to, m, h.n.recorder.Ask(to, m, s), tag) // the recorder wraps s, for `trace`
 	}

@@ -65,6 +65,9 @@ type Config struct {
 	// to run a cluster in virtual time.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 	Uptime func() time.Duration
+	// Supports is the newest data format that the node claims to support, or 0 for the latest. Tests lower it to imitate the
+	// previous release.
+	Supports int
 	// MaxSpill is spill.Config.MaxSize. A test that runs many nodes in one process would run out of address space.
 	MaxSpill int
 	// DiskSpace returns the free and the total bytes of the disk that holds Dir. nil means those of the file system.

@@ -89,3 +89,7 @@ func (n *Node) ReadyToTakeOver(ctx context.Context, c *message.Company, leader m
 func (n *Node) Leadership(ctx context.Context, d *message.Directory) ([]ring.Leadership, bool) {
 	return leadership.NewBalancer(host{n}, false).Leaders(ctx, d)
 }
+
+func (n *Node) AskOnce(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
+	return n.askOnce(ctx, to, m)
+}

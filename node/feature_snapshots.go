@@ -41,7 +41,7 @@ const restorePause = 2 * time.Second
 // would invalidate the plan of the restore. So the refusal only helps the restore to finish; correctness does not depend on it.
 func (n *Node) rejectDuringRestore(m *message.Message, reply func(*message.Message)) bool {
 	d := n.directory.Load()
-	if !directory.YieldsToRestore(d, m.Op) { // only applications' changes are paused, not those that run the cluster
+	if !directory.YieldsToRestore(m.Op) { // only applications' changes are paused, not those that run the cluster
 		return false
 	}
 	lastPoll := n.snapshots.LastAwaited(directory.PauseToken(d)) // the zero time if no client has polled

@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"dmalloc/internal/core/cluster/directory"
-	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/faults/powerfs"
 	"dmalloc/message"
 )
@@ -32,7 +30,7 @@ type identity struct {
 	Dropped   map[message.CompanyID]uint64 `json:"dropped,omitempty"`
 	Registers bool                         `json:"registers"`         // the register files exist; if they are missing, this incarnation has lost data
 	Journal   bool                         `json:"journal,omitempty"` // the logs share a journal, which may hold entries that they lack
-	// Sum is the CRC-32C of the file without this field. It is empty in files written by older programs.
+	// Sum is the CRC-32C of the file without this field. It is empty in the files of early releases.
 	Sum string `json:"sum,omitempty"`
 }
 
@@ -59,7 +57,7 @@ func decodeIdentity(b []byte) (id identity, err error) {
 		return id, err
 	}
 
-	if id.Sum == "" { // written by an older program
+	if id.Sum == "" {
 		return id, nil
 	}
 	// encode computes the checksum again, so an intact file is reproduced byte for byte.
@@ -120,6 +118,8 @@ func openIdentity(dir string, cfg Config, replicas []replicaRecord) (*identity, 
 		id = &found
 	}
 
+	// From now on, the node writes entries of this format, so an older release must refuse the files.
+	id.Version = max(id.Version, message.PreviousFormat)
 	id.Boot++
 	return id, id.save(dir)
 }
@@ -155,8 +155,8 @@ func ReadStored(dir string) (*StoredIdentity, error) {
 // matches returns an error if the files belong to another cluster, node, format or incarnation.
 func (id *identity) matches(dir string, want *identity) error {
 	switch {
-	case id.Version < want.Version || id.Version > directory.Latest: // older than the cluster's settings, or newer than this program
-		return message.Errorf(message.InvalidArgument, "%s has data format %d, but this version of dmalloc uses format %d; use the version that wrote the files", dir, id.Version, max(want.Version, directory.Latest))
+	case id.Version < want.Version || id.Version > message.LatestFormat: // older than the cluster's settings, or newer than this program
+		return message.Errorf(message.InvalidArgument, "%s has data format %d, but this version of dmalloc uses format %d; use the version that wrote the files", dir, id.Version, max(want.Version, message.LatestFormat))
 	case id.Cluster != want.Cluster:
 		return message.Errorf(message.InvalidArgument, "%s belongs to cluster %s, not %s; choose another data directory", dir, id.Cluster, want.Cluster)
 	case id.Node != want.Node:
@@ -203,16 +203,4 @@ func (id *identity) save(dir string) error {
 		return fmt.Errorf("save the identity of node %s in %s: %w", id.Node, dir, err)
 	}
 	return nil
-}
-
-// journal returns whether the Raft logs already have a shared journal (RequireJournal), get one at this start because the data
-// format now permits it (NewJournal), or have none.
-func (id *identity) journal() owner.Journal {
-	switch {
-	case id.Journal:
-		return owner.RequireJournal
-	case id.Version >= message.JournalFormat:
-		return owner.NewJournal
-	}
-	return owner.NoJournal
 }

@@ -115,12 +115,9 @@ func writeReplicaMetrics(w io.Writer, self message.NodeID, r message.ReplicaStat
 // writeRetryWindows writes for how long a company recognizes retries, and idempotency keys.
 func writeRetryWindows(w io.Writer, r *owner.Replica) {
 	var repliesMS, keysMS uint64
-	known := false
-	r.View(func(m owner.Machine) { repliesMS, keysMS, known = m.RetryWindows() })
-	if known {
-		fmt.Fprintf(w, "dmalloc_company_retry_window_seconds{company=\"%s\"} %g\n", r.ID, float64(repliesMS)/1000)
-		fmt.Fprintf(w, "dmalloc_company_key_window_seconds{company=\"%s\"} %g\n", r.ID, float64(keysMS)/1000)
-	}
+	r.View(func(m owner.Machine) { repliesMS, keysMS = m.RetryWindows() })
+	fmt.Fprintf(w, "dmalloc_company_retry_window_seconds{company=\"%s\"} %g\n", r.ID, float64(repliesMS)/1000)
+	fmt.Fprintf(w, "dmalloc_company_key_window_seconds{company=\"%s\"} %g\n", r.ID, float64(keysMS)/1000)
 }
 
 // oneIf returns the value of a gauge for a condition.

@@ -34,7 +34,7 @@ func (n *Node) openLog() (err error) {
 		Disk:          &n.faults.disk,
 		AwaitDisk:     n.cfg.AwaitDisk,
 		DiskLow:       n.resources.DiskLow,
-		Journal:       n.identity.journal(),
+		HasJournal:    n.identity.Journal,
 		Leaving:       n.identity.beingDeleted(),
 		BeforeCompact: n.receipts.Sync,
 
@@ -81,9 +81,9 @@ func (n *Node) openLog() (err error) {
 
 // openOwners starts the replicas that the identity file lists. On a new node, those are its replicas in the initial directory.
 func (n *Node) openOwners(initial *message.Directory) error {
-	// The Raft logs get a shared journal at the first start in a data format that permits one. Record that before
-	// anything is written to the journal, because later starts must refuse to run without it.
-	if n.identity.journal() == owner.NewJournal {
+	// The Raft logs get their shared journal at the first start. Record that before anything is written to the journal, because
+	// later starts must refuse to run without it.
+	if !n.identity.Journal {
 		n.identity.Journal = true
 		if err := n.identity.save(n.cfg.Dir); err != nil {
 			return err

@@ -39,7 +39,7 @@ func (n *Node) openServices() (err error) {
 	n.stalls = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now)
 
 	n.recovery = recovery.New(host{n}, n.cfg.Incarnation)
-	n.upgrade = upgrade.New(host{n})
+	n.upgrade = upgrade.New(host{n}, n.cfg.Supports)
 	n.registers = keeper.New(host{n})
 	restarted := n.identity.Boot > 1 || n.cfg.Join
 	n.recorder = recorder.New(n.cfg.ID, restarted)

@@ -56,7 +56,6 @@ func (n *Node) Status() message.NodeStatus {
 	s.Backup = n.snapshots.Backup()
 	s.Paging = ctlsock.Paging(n.cfg.Settings.Cluster, n.cfg.ID)
 	s.Replicas = n.owners.Status()
-	s.OldClient = n.transport.ServesOldClient()
 	for i := range s.Replicas {
 		x := &s.Replicas[i]
 		x.Paused = n.lessor.Paused(x.Company) // a restore has frozen it

@@ -2,143 +2,275 @@ package node_test
 
 import (
 	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 	"dmalloc/node"
 )
 
-// released simulates a node that runs a released program: it announces no format and does not know FORMAT.
-type released struct {
-	*transport.Transport
-	h  *testcluster.Cluster
-	me message.Node
+// rollingCluster has three nodes, which begin as if they ran the previous release.
+type rollingCluster struct {
+	*testcluster.Cluster
+	upgraded map[message.NodeID]bool // these support the latest format from their next start
+	syncs    atomic.Int64            // of all nodes' Raft logs
 }
 
-// askDirectory sends a request without a format to the directory's leader, and returns its answer.
-func askDirectory(h *testcluster.Cluster, from *transport.Transport, op message.Op, data any) (a *message.Message) {
-	h.T.Helper()
-	from.SetDirectory(h.Any().CachedDirectory())
-	m := message.New(op)
-	m.Data = message.JSON(data)
-	h.Wait("an answer to "+op.String(), func() bool {
-		ctx, cancel := context.WithTimeout(h.T.Context(), 5*time.Second)
-		defer cancel()
-		leader, _, known := h.Any().Owners().Replica(0).Leader()
-		if !known {
-			return false
-		}
-		var err error
-		a, err = from.Call(ctx, leader, m, nil)
-		return err == nil && a.Status != message.NotLeader && a.Status != message.Retry && a.Status != message.Unavailable
-	})
-	return a
+// syncTime gives a test the chance to cut the power between two syncs.
+const syncTime = 2 * time.Millisecond
+
+func (c *rollingCluster) awaitDisk() {
+	c.syncs.Add(1)
+	time.Sleep(syncTime)
 }
 
-func newTransport(h *testcluster.Cluster, c transport.Config) *transport.Transport {
-	c.Dial = h.Clients.Dial
-	tr, err := transport.New(c)
-	if err != nil {
-		h.T.Fatal(err)
-	}
-	h.T.Cleanup(func() { _ = tr.Close() })
-	return tr
-}
-
-func admitReleased(h *testcluster.Cluster) *message.Message {
-	return askDirectory(h, newTransport(h, transport.Config{Self: message.NoNode}), message.ADMIT, message.Node{Key: 7})
-}
-
-// startReleased returns a node for an admitted ID. Programs of format 5 have a signing key, and older ones have none.
-func startReleased(h *testcluster.Cluster, id uint64, signs string) *released {
-	l := h.Listen()
-	r := &released{h: h, me: message.Node{ID: message.NodeID(id), Address: l.Addr().String(), Signs: signs}}
-	r.Transport = newTransport(h, transport.Config{Self: r.me.ID, Cluster: node.ParseClusterID(h.Settings.Cluster), Listener: l,
-		Handle: func(_ context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
-			reply(m.Answer(message.InvalidArgument, "unknown operation"))
-		}})
-	h.WaitDirectory("the new node", func(d *message.Directory) bool { return d.Node(r.me.ID) != nil })
-	return r
-}
-
-func (r *released) boot() *message.Message {
-	r.me.Boot++
-	return askDirectory(r.h, r.Transport, message.BOOT, r.me)
-}
-
-func TestOlderProgramCannotJoin(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		h := testcluster.New(t, 3)
-		if a := admitReleased(h); a.Status != message.InvalidArgument || !strings.Contains(a.Text, "formats up to 5") {
-			t.Errorf("ADMIT without a format: %v", a)
-		}
-		h.Join(8)
-	})
-}
-
-// ADMIT does not tell programs of formats 4 and 5 apart, but BOOT does.
-func TestProgramOfFormat4IsRefusedAndRemoved(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		h := testcluster.New(t, 3, testcluster.Format(5))
-		old := startReleased(h, admitReleased(h).Value, "")
-		if a := old.boot(); a.Status != message.Corrupt || !strings.Contains(a.Text, "formats up to 4") {
-			t.Fatalf("BOOT of format 4: %v", a)
-		}
-		h.WaitDirectory("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
-	})
-}
-
-func TestUpgradeWaitsForOlderMembers(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		h := testcluster.New(t, 3, testcluster.Format(5))
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		heap := h.Heap()
-		old := startReleased(h, admitReleased(h).Value, "key")
-		if a := old.boot(); a.Status != message.Done {
-			t.Fatalf("a program of format 5 in a cluster of format 5: %v", a)
-		}
-		refused := func(why string) {
-			t.Helper()
-			_, raised := heap.Raise(ctx)
-			m := message.New(message.UPGRADE) // as sent by a client that does not check first
-			m.Value = directory.Latest
-			a, err := heap.Forward(ctx, 0, m)
-			if err == nil {
-				err = a.Err()
+func startRolling(t *testing.T, options ...testcluster.Option) *rollingCluster {
+	c := &rollingCluster{upgraded: map[message.NodeID]bool{}}
+	c.Cluster = testcluster.Start(t, testcluster.Config{
+		Nodes:   3,
+		Options: append(options, testcluster.Format(message.PreviousFormat)),
+		Node: func(cfg *node.Config) {
+			cfg.AwaitDisk = c.awaitDisk
+			if !c.upgraded[cfg.ID] {
+				cfg.Supports = message.PreviousFormat
 			}
-			for _, err := range []error{raised, err} {
-				if message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), why) {
-					t.Fatalf("want %q, got %v", why, err)
+		},
+	})
+	return c
+}
+
+// upgrade restarts nodes with the new release, one at a time.
+func (c *rollingCluster) upgrade(ids ...message.NodeID) {
+	for _, id := range ids {
+		c.upgraded[id] = true
+		c.Stop(id)
+		c.Ready(c.Start(id))
+	}
+}
+
+func expectFormat(c *testcluster.Cluster, when string, want int) {
+	c.T.Helper()
+	d, err := c.Heap().Decided(c.T.Context())
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	if d.Format() != want {
+		c.T.Fatalf("%s, the format is %d, want %d", when, d.Format(), want)
+	}
+}
+
+// awaitLatestFormat waits until every running node has recorded the latest format in its files.
+func awaitLatestFormat(c *testcluster.Cluster) {
+	c.T.Helper()
+	for id := range c.Nodes {
+		c.Wait(fmt.Sprint("the latest format in the files of node ", id), func() bool {
+			stored, err := node.ReadStored(c.Dir(id))
+			return err == nil && stored.Format == message.LatestFormat
+		})
+	}
+	expectFormat(c, "after the raise", message.LatestFormat)
+}
+
+// UPGRADE3
+func TestFormatRisesAfterTheLastNode(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := startRolling(t)
+		c.upgrade(0, 1)
+		testcluster.Must[*message.Message](t)(c.Heap().Forward(t.Context(), 0, message.New(message.LEADER))) // to node 0
+		time.Sleep(10 * time.Second)
+		expectFormat(c.Cluster, "while node 2 runs the previous release", message.PreviousFormat)
+
+		_, err := c.Heap().Raise(t.Context())
+		if want := "node 2 runs a version that supports formats up to 9"; message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), want) {
+			t.Errorf("Raise() = %v, want unsupported with %q", err, want)
+		}
+
+		c.upgrade(2)
+		awaitLatestFormat(c.Cluster)
+	})
+}
+
+func TestFormatRisesOnceADeadNodeIsLost(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		const replaceAfter = 30 * time.Second
+		c := startRolling(t, testcluster.ReplaceAfter(replaceAfter))
+		c.upgrade(0, 1)
+		c.Kill(2)
+		time.Sleep(replaceAfter / 2)
+		expectFormat(c.Cluster, "while node 2 may still return with the previous release", message.PreviousFormat)
+
+		time.Sleep(replaceAfter)
+		awaitLatestFormat(c.Cluster)
+	})
+}
+
+func TestUpgradeDoesNotWaitForADeadNode(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := startRolling(t) // dead nodes are never replaced
+		c.upgrade(0, 1)
+		c.Kill(2)
+		if format, err := c.Heap().Raise(t.Context()); err != nil || format != message.LatestFormat {
+			t.Fatalf("Raise() = %d, %v, want the latest format", format, err)
+		}
+
+		c.upgraded[2] = true
+		c.Ready(c.Restart(2))
+		awaitLatestFormat(c.Cluster)
+	})
+}
+
+// startUnraised returns a cluster of format 5. Its nodes cannot reach each other until they restart, so it still has that format.
+func startUnraised(t *testing.T) *rollingCluster {
+	c := &rollingCluster{}
+	isolated := true
+	c.Cluster = testcluster.Start(t, testcluster.Config{
+		Nodes:   3,
+		Options: []testcluster.Option{testcluster.Format(5)},
+		Node: func(cfg *node.Config) {
+			cfg.AwaitDisk = c.awaitDisk
+			if isolated {
+				cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
+			}
+		},
+	})
+	isolated = false
+	return c
+}
+
+// UPGRADE1
+func TestNothingIsServedBeforeTheRaise(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := startUnraised(t)
+		n := c.Nodes[0]
+		const want = "raise the data format from 5"
+
+		answer := make(chan *message.Message, 1)
+		n.Handle(message.New(message.MASTER), func(a *message.Message) { answer <- a })
+		if a := <-answer; a.Status != message.Unavailable || !strings.Contains(a.Text, want) {
+			t.Errorf("a change of the directory got %v, want unavailable with %q", a, want)
+		}
+
+		// Node 1 could run the previous release, and would then apply the rules of format 5.
+		malloc := message.New(message.MALLOC)
+		malloc.Company = 1
+		malloc.Size = 1
+		a, err := n.AskOnce(t.Context(), 1, malloc)
+		if err != nil || a.Status != message.Unavailable || !strings.Contains(a.Text, want) {
+			t.Errorf("the node's own request got %v (error %v), want unavailable with %q", a, err, want)
+		}
+	})
+}
+
+func TestOldClusterIsRaisedWithoutADeadNode(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := startUnraised(t)
+		c.Kill(0, 1, 2)
+		c.Restart(0)
+		c.Restart(1)
+		c.AwaitStart()
+		testcluster.Must[message.Allocation](t)(c.Heap().Malloc(t.Context(), 100))
+		expectFormat(c.Cluster, "without node 2", message.PreviousFormat)
+
+		c.Ready(c.Restart(2))
+		awaitLatestFormat(c.Cluster)
+	})
+}
+
+// runAlone is testcluster.Subtest, but returns only when the subtest has ended. No other test runs meanwhile.
+func runAlone(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { testcluster.Subtest(t, "in virtual time", test) })
+}
+
+// Each round cuts the power of all nodes one sync later, until the format has risen before the cut.
+func TestPowerCutAtEachStepOfTheRaise(t *testing.T) {
+	for syncs, raised := int64(1), false; !raised && !t.Failed(); syncs++ {
+		runAlone(t, fmt.Sprint("after sync ", syncs), func(t *testing.T) {
+			c := startUnraised(t)
+			restart := func() {
+				for id := range message.NodeID(3) {
+					c.Restart(id)
+				}
+				c.Announce()
+			}
+			c.Kill(0, 1, 2)
+			c.syncs.Store(0)
+			restart()
+			for c.syncs.Load() < syncs && !raised {
+				time.Sleep(syncTime / 2)
+				raised = c.Nodes[0].CachedDirectory().Format() == message.LatestFormat
+			}
+			c.PowerOff(rand.New(rand.NewPCG(1, uint64(syncs))), 0, 1, 2)
+
+			restart()
+			c.AwaitStart()
+			awaitLatestFormat(c.Cluster)
+			testcluster.Must[message.Allocation](t)(c.Heap().Malloc(t.Context(), 100))
+		})
+	}
+}
+
+// UPGRADE2. No operation is new in the latest format yet, so the test makes one so.
+func TestNewOperationWaitsForItsFormat(t *testing.T) {
+	spec := message.MASTER.Spec()
+	defer func(format int) { spec.Format = format }(spec.Format)
+	spec.Format = message.LatestFormat
+
+	runAlone(t, "MASTER", func(t *testing.T) {
+		c := startRolling(t)
+		a, err := c.Heap().Forward(t.Context(), 0, message.New(message.MASTER))
+		if want := "MASTER needs data format 10"; err != nil || a.Status != message.Unsupported || !strings.Contains(a.Text, want) {
+			t.Errorf("during the upgrade, the request got %v (error %v), want unsupported with %q", a, err, want)
+		}
+
+		before := c.Nodes[0].CachedDirectory()
+		c.upgrade(0, 1, 2)
+		awaitLatestFormat(c.Cluster)
+		if a, err := c.Heap().Forward(t.Context(), 0, message.New(message.MASTER)); err != nil || a.Status != message.Done {
+			t.Errorf("after the upgrade, the request got %v (error %v), want success", a, err)
+		}
+
+		// A node may learn of the raise late. It must not refuse for good what the new format allows.
+		c.Nodes[0].SetCachedDirectory(before)
+		refusal := make(chan *message.Message, 1)
+		if !c.Nodes[0].CheckFormat(message.New(message.MASTER), func(a *message.Message) { refusal <- a }) {
+			if a := <-refusal; a.Status != message.Unavailable {
+				t.Errorf("with a stale directory, the request got %v, want unavailable", a)
+			}
+		}
+	})
+}
+
+// UPGRADE4
+func TestOlderProgramCanNeitherJoinNorStart(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		c.Stop(2)
+		sender, err := transport.New(transport.Config{Self: 2, Cluster: node.ParseClusterID(c.Settings.Cluster), Dial: c.Clients.Dial})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer sender.Close()
+		sender.SetDirectory(c.Any().CachedDirectory())
+
+		for op, want := range map[message.Op]message.Code{message.ADMIT: message.InvalidArgument, message.BOOT: message.Corrupt} {
+			for announced, text := range map[uint64]string{0: "formats up to 5", message.PreviousFormat: "formats up to 9"} {
+				m := message.New(op)
+				m.Value = announced
+				m.Data = message.JSON(message.Node{ID: 2, Boot: 2, Key: 7})
+				a, err := sender.Call(t.Context(), 0, m, nil)
+				if err != nil || a.Status != want || !strings.Contains(a.Text, text) {
+					t.Errorf("%s with format %d got %v (error %v), want %s with %q", op, announced, a, err, want, text)
 				}
 			}
 		}
-		refused("node 3 runs a version that supports formats up to 5")
-		_ = old.Close()
-		refused("node 3 is unreachable")
-
-		if err := heap.Dismiss(ctx, old.me.ID); err != nil {
-			t.Fatal(err)
-		}
-		h.WaitDirectory("its removal", func(d *message.Directory) bool { return d.Node(old.me.ID).Gone })
-		h.Stop(2) // although it last ran this program
-		refused("node 2 is unreachable")
-		h.Ready(h.Start(2))
-		if format, err := heap.Raise(ctx); err != nil || format != directory.Latest {
-			t.Fatalf("upgrade: format %d, %v", format, err)
-		}
-
-		h.Stop(2)
-		back := startReleased(h, 2, "key") // it comes back with the older program
-		back.me.Boot = 2
-		if a := back.boot(); a.Status != message.Corrupt || !strings.Contains(a.Text, "formats up to 5") {
-			t.Errorf("BOOT of format 5 after the upgrade: %v", a)
-		}
+		c.Join(8)
 	})
 }
 
@@ -146,7 +278,7 @@ func TestUpgradeWaitsForOlderMembers(t *testing.T) {
 func TestUnknownFormatIsRefusedBeforeTheLog(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		m := message.New(message.UPGRADE)
-		m.Value = directory.Latest + 1
+		m.Value = message.LatestFormat + 1
 		if a, err := testcluster.New(t, 1).Heap().Forward(t.Context(), 0, m); err != nil || !strings.Contains(a.Text, "node 0 runs a version") {
 			t.Errorf("%v, %v", a, err)
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	checksumTimeout = 30 * time.Second // for an older client, which does not poll
+	checksumTimeout = 30 * time.Second // for a client that does not poll
 	maxChecksumWait = 2 * time.Second  // for the requested entry to be applied
 )
 
@@ -34,7 +34,7 @@ func answerSpace(n *Node, m *message.Message, reply func(*message.Message)) {
 		if !ranges {
 			return r.Space()
 		}
-		found, err := r.Map(n.directory.Load().Format())
+		found, err := r.Map()
 		found.Restricted = n.cfg.Certs != nil || n.cfg.Guard != nil || len(n.cfg.Tokens) > 0 // the cluster authenticates its clients
 		return found, err
 	})

@@ -121,9 +121,6 @@ func localCluster(ctx context.Context) (string, error) {
 	defer cancel()
 	const startMapd, noPage = true, 0 // start mapd if it is not running, and ask about no particular page
 	r, err := ctlsock.Report(ctx, socket, startMapd, noPage)
-	if err == nil && len(r.Nodes) == 0 {
-		err = errors.New("-n needs the address of a node, which an older node does not report; upgrade and restart the node")
-	}
 	return strings.Join(r.Nodes, ","), err
 }
 

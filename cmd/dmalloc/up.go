@@ -86,7 +86,7 @@ func (f *upFlags) add(cmd *cobra.Command) {
 	fl.BoolVar(&f.insecure, "insecure", false, insecureUsage)
 	fl.BoolVar(&f.debug, "debug", false, "serve Go profiles over HTTP at /debug/pprof/ on every node")
 	fl.BoolVar(&f.drills, "drills", false, "allow injected faults that can damage the data in --data, such as full disks and corrupted files")
-	fl.BoolVar(&f.upgrade, "upgrade", false, "upgrade the cluster in --data to the latest data format; older versions of dmalloc cannot open it afterwards")
+	fl.BoolVar(&f.upgrade, "upgrade", false, "fail unless the cluster in --data can have the latest data format at once; it otherwise rises by itself")
 	pathVar(fl, &f.restore, "restore", "", "restore the heap from this snapshot file, written by snap save; use - for standard input")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "suppress startup and shutdown messages")
 }
@@ -418,6 +418,9 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 	}
 	if !existed && leaderless == "" {
 		waitForDirectoryOwners(ctx, c.heap, c.launcher.Directory(), show)
+	}
+	if leaderless == "" {
+		c.launcher.UpgradeOwnNodes(ctx)
 	}
 	show.done()
 	if leaderless != "" {

@@ -38,7 +38,7 @@ type starts struct {
 // next returns the starts for a new run. boot is the number of the last start according to identity.json, which the node itself
 // writes at every start, with or without a launcher.
 func (s starts) next(boot uint64) starts {
-	// If the two files disagree, a launcher or an older binary ran the node last. Those do not maintain Announced, so assume
+	// If the two files disagree, a launcher or an early release ran the node last. Those do not maintain Announced, so assume
 	// that they announced their last start.
 	if s.Boot != boot {
 		s.Announced = boot
@@ -57,15 +57,10 @@ func (s *standalone) refuseCopy(ctx context.Context) error {
 		return s.outdatedError()
 	}
 
-	own, err := s.certificate(s.me.ID) // nil if the cluster has no certificates
+	prober, addresses, err := s.knownPeers()
 	if err != nil {
 		return err
 	}
-	prober := discovery.Prober{TLS: client.Options{Certs: own}.TLS(), Guard: s.guard, Keys: s.keys()}
-	addresses := slices.Concat(s.seeds(), s.me.Known) // from the command line, and from the last run
-	slices.Sort(addresses)
-	addresses = slices.Compact(addresses)
-
 	for _, a := range s.askMembers(ctx, prober, addresses) {
 		n := a.Report.Node // the node that has answered
 		if n.ID == s.me.ID && n.Incarnation == s.me.Incarnation {
@@ -80,6 +75,18 @@ func (s *standalone) refuseCopy(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// knownPeers returns the addresses at which a member may find the others, and a prober with its credentials.
+func (s *standalone) knownPeers() (discovery.Prober, []string, error) {
+	own, err := s.certificate(s.me.ID) // nil if the cluster has no certificates
+	if err != nil {
+		return discovery.Prober{}, nil, err
+	}
+	prober := discovery.Prober{TLS: client.Options{Certs: own}.TLS(), Guard: s.guard, Keys: s.keys()}
+	addresses := slices.Concat(s.seeds(), s.me.Known) // from the command line, and from the last run
+	slices.Sort(addresses)
+	return prober, slices.Compact(addresses), nil
 }
 
 // askMembers probes the addresses concurrently, and returns the answers of this cluster's members.

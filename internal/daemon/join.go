@@ -160,14 +160,13 @@ func (m *membership) adopt(d *message.Directory, record *founding.Record) {
 	m.follow(d)
 }
 
-// follow copies the data format, and the settings that may change at each start, from a member's directory.
+// follow copies the settings that may change at each start from a member's directory.
 func (m *membership) follow(d *message.Directory) {
 	m.Settings.ReplaceAfter = d.Settings.ReplaceAfter
 	m.Settings.Cache = d.Settings.Cache
 	m.Settings.WriteBack = d.Settings.WriteBack
 	m.Settings.Runs = d.Settings.Runs
 	m.Settings.Acks = d.Settings.Acks
-	m.format = d.Format()
 }
 
 // followGuard makes this node require tokens if and only if the node at address does. A node that required none would let

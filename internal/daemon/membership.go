@@ -22,14 +22,13 @@ import (
 
 const membershipFile = "join.json"
 
-// membership is the content of join.json: which node of which cluster a data directory belongs to. Older binaries read the
-// fields that they know, and drop the others when they write the file.
+// membership is the content of join.json: which node of which cluster a data directory belongs to.
 type membership struct {
 	Key             uint64         `json:"key"` // the nonce of this data directory, and the idempotency key of its admission
 	ID              message.NodeID `json:"id"`  // message.NoNode until the node has a cluster
 	founding.Record                // how the cluster was founded: Settings, Hosts and Founders
 	Memory          uint64         `json:"memory,omitempty"` // the --memory of a node that joined; 0 means the cluster's setting
-	Known           []string       `json:"known,omitempty"`  // the other nodes' addresses, from Nodes; older binaries read only this
+	Known           []string       `json:"known,omitempty"`  // the other nodes' addresses, from Nodes
 
 	Incarnation uint64         `json:"incarnation,omitempty"`
 	Nodes       []message.Node `json:"nodes,omitempty"`   // the nodes and their addresses, from package discovery
@@ -38,7 +37,7 @@ type membership struct {
 	Removed     bool           `json:"removed,omitempty"` // it has left the cluster
 	starts                     // the boot numbers that reveal an outdated copy of the directory (copies.go)
 
-	format int // the cluster's current data format, if it is known; Settings has the one that it was created with
+	format int // the data format of the node's files; 0 if it has none
 }
 
 // readMembership reads a data directory. For an empty one, it returns a new nonce and no ID. It combines join.json with the
@@ -103,7 +102,7 @@ func readMembership(dir string) (membership, error) {
 
 // save replaces join.json in dir. It derives Known from Nodes.
 func (m membership) save(dir string) error {
-	if len(m.Nodes) > 0 { // a file from an older binary has only Known, which must not be lost
+	if len(m.Nodes) > 0 { // a file from an early release has only Known, which must not be lost
 		m.Known = nil
 		for _, n := range m.Nodes {
 			if n.ID != m.ID && n.Address != "" && !n.Gone {

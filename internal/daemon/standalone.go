@@ -109,6 +109,9 @@ func (s *standalone) run(ctx context.Context) (err error) {
 		return s.removedError()
 	}
 	if s.me.ID != message.NoNode {
+		if err := s.refuseOldPeers(ctx); err != nil {
+			return err
+		}
 		// A member must not run from an outdated or duplicated data directory.
 		if err := s.refuseCopy(ctx); err != nil {
 			return err
@@ -178,8 +181,7 @@ func (s *standalone) openPorts(ctx context.Context) error {
 func (s *standalone) settingsFor(me membership) (message.Settings, error) {
 	asked := s.Settings
 	asked.Data = s.Node.Dir
-	format := max(me.Settings.Version, me.format) // the data format at creation, or a later one after an upgrade
-	return asked.Resume(me.Settings, format)
+	return asked.Resume(me.Settings)
 }
 
 func (s *standalone) removedError() error {
@@ -368,7 +370,7 @@ func (s *standalone) seeds() []string {
 			all = append(all, plain)
 		}
 	}
-	if len(s.me.Nodes) == 0 { // an older binary wrote the file
+	if len(s.me.Nodes) == 0 { // the file is from an early release
 		all = append(all, s.me.Known...)
 	}
 	return all

@@ -48,7 +48,7 @@ const (
 )
 
 // DataVersion is the data format of a new cluster. It covers the files and also the rules for applying a Raft log, because
-// replicas that applied a log by different rules would diverge. An older cluster keeps its format until Upgrade is called.
+// replicas that applied a log by different rules would diverge.
 const DataVersion = directory.Latest
 
 // Config describes the cluster to start. A zero field takes its value from the data directory if the cluster exists, and
@@ -143,7 +143,6 @@ type Registry interface {
 	Companies(ctx context.Context) ([]client.Company, error)
 	Change(ctx context.Context, op message.Op, v any) error
 	Dismiss(ctx context.Context, id message.NodeID) error
-	CheckUpgrade(ctx context.Context) error
 	Raise(ctx context.Context) (format int, err error)
 }
 
@@ -262,12 +261,7 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 	c.usualPorts(portsNeeded(found.ids())) // sets c.Port and c.HTTP, if c.DefaultPorts asks for that
 	s := found.Settings
 	c.applyMutable(&s)
-	if s.Version < message.RunsFormat && s.Runs != 0 { // Version is the cluster's data format
-		return s, message.Errorf(message.InvalidArgument,
-			"the cluster in %s has data format %d, which does not support --runs; omit the option, or run `upgrade` first",
-			c.Data, s.Version)
-	}
-	return s, c.checkImmutable(found, s.Version)
+	return s, c.checkImmutable(found)
 }
 
 // newSettings returns the settings of a new cluster, including a random cluster ID.
@@ -405,11 +399,9 @@ func (c *Config) applyMutable(s *message.Settings) {
 }
 
 // checkImmutable returns an error if c conflicts with a setting that the existing cluster's files depend on.
-func (c *Config) checkImmutable(found *clusterState, format int) error {
+// The numbers of replicas can change while the cluster runs, so IgnoredReplicas only warns about those.
+func (c *Config) checkImmutable(found *clusterState) error {
 	s := &found.Settings
-	// In newer formats, the numbers of replicas can change while the cluster runs, and only the directory knows them.
-	// IgnoredReplicas then warns about a difference.
-	fixedReplicas := format < message.ReplicasFormat
 	differ := func(field string, created, asked any) error {
 		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with %s %v, which cannot be changed to %v; omit the option or choose another directory",
 			c.Data, field, created, asked)
@@ -421,11 +413,6 @@ func (c *Config) checkImmutable(found *clusterState, format int) error {
 			c.Data, len(found.ids()), found.history(), c.Nodes, len(found.ids())) // history mentions added and removed nodes
 	case c.Learn && !s.Learn:
 		return message.Errorf(message.InvalidArgument, "the cluster in %s was created without --learn, which cannot be added later; omit the option or choose another directory", c.Data)
-	case fixedReplicas && c.Replicas != 0 && c.Replicas != s.Replicas:
-		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d replicas, but %d were requested; start it with --replicas %d or choose another directory",
-			c.Data, s.Replicas, c.Replicas, s.Replicas)
-	case fixedReplicas && c.RegisterReplicas != 0 && c.RegisterReplicas != s.RegisterReplicas:
-		return differ("--register-replicas", s.RegisterReplicas, c.RegisterReplicas)
 	case c.Signed != nil && *c.Signed != s.Signed:
 		kind := map[bool]string{false: "plain", true: "signed"}
 		return differ("--registers", kind[s.Signed], kind[*c.Signed])

@@ -22,7 +22,7 @@ func TestPackedByDefault(t *testing.T) {
 		if err != nil || s.Packed != want {
 			t.Errorf("--companies %d: packed is %v, error %v", companies, s.Packed, err)
 		}
-		if s, err = (Config{Companies: 3 - companies}).Resume(s, s.Version); err != nil || s.Packed != want {
+		if s, err = (Config{Companies: 3 - companies}).Resume(s); err != nil || s.Packed != want {
 			t.Errorf("--companies %d, after a restart: packed is %v, error %v", companies, s.Packed, err)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // followInterval is how often the launcher polls for changes that were made without it. They are rare and not urgent.
 const followInterval = 10 * time.Second
 
-// follow applies removals and upgrades that a node has made because it could not reach the launcher.
+// follow applies the removals and upgrades that nodes have made without the launcher.
 func (l *Launcher) follow() {
 	for wait.Sleep(l.stopping, followInterval) {
 		directory, err := l.registry() // a client of the directory; it is not available during startup

@@ -116,6 +116,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	if err := l.plan(ctx, found); err != nil {
 		return nil, err
 	}
+	l.state.raiseFormat(message.PreviousFormat) // the nodes write that format from their start
 	if err := s.save(&l.state); err != nil {
 		return nil, err
 	}

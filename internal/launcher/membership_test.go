@@ -61,8 +61,6 @@ func (r *fakeRegistry) Dismiss(_ context.Context, id message.NodeID) error {
 
 func (r *fakeRegistry) Companies(context.Context) ([]client.Company, error) { return nil, nil }
 
-func (r *fakeRegistry) CheckUpgrade(context.Context) error { return nil }
-
 func (r *fakeRegistry) Raise(context.Context) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

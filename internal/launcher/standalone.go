@@ -26,14 +26,11 @@ func (c Config) NewSettings() (message.Settings, error) {
 }
 
 // Resume returns the settings of an existing cluster, with the changes that c asks for. It refuses to change a setting
-// that was fixed when the cluster was created. format is the cluster's current data format.
-func (c Config) Resume(s message.Settings, format int) (message.Settings, error) {
-	c.applyMutable(&s)                              // the settings that may change at each start
-	if format < message.RunsFormat && s.Runs != 0 { // Runs is the preallocation of small blocks
-		return s, message.Errorf(message.InvalidArgument, "the cluster has data format %d, which does not support --runs; omit the option, or run `upgrade` first", format)
-	}
-	c.Nodes = 0 // skip the check of the number of nodes, which needs the launcher's state
-	return s, c.checkImmutable(&clusterState{Settings: s}, format)
+// that was fixed when the cluster was created.
+func (c Config) Resume(s message.Settings) (message.Settings, error) {
+	c.applyMutable(&s) // the settings that may change at each start
+	c.Nodes = 0        // skip the check of the number of nodes, which needs the launcher's state
+	return s, c.checkImmutable(&clusterState{Settings: s})
 }
 
 // IgnoredReplicas returns a warning if c asks for other numbers of replicas than the running cluster has, and otherwise "".

@@ -46,7 +46,7 @@ type clusterState struct {
 	Leaving []message.NodeID `json:"leaving,omitempty"` // being drained for removal
 	Gone    []message.NodeID `json:"gone,omitempty"`    // permanently removed
 
-	// Restoring is set while `up --restore` has not finished. Older binaries refuse the unknown field.
+	// Restoring is set while `up --restore` has not finished.
 	Restoring bool `json:"restoring,omitempty"`
 }
 
@@ -66,6 +66,16 @@ func (k *clusterState) initialSettings() message.Settings {
 		s.Version = k.Made
 	}
 	return s
+}
+
+// raiseFormat records a newer data format, and reports whether it is one.
+func (k *clusterState) raiseFormat(format int) bool {
+	if format <= k.Settings.Version {
+		return false
+	}
+	k.Made = k.initialSettings().Version
+	k.Settings.Version = format
+	return true
 }
 
 // findAdded returns the added node with the given ID, or nil. NoNode finds an unfinished admission.

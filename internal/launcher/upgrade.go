@@ -3,40 +3,55 @@ package launcher
 import (
 	"context"
 	"fmt"
+	"slices"
+
+	"dmalloc/message"
 )
 
-// Upgrade switches the cluster to the newest data format, and returns that format. It updates cluster.json first, so that older
-// binaries refuse the cluster before its log contains anything that they do not understand. An interrupted upgrade can be
-// retried.
+// Upgrade gives the cluster the latest data format, and returns that format. It fails if a running member lacks it.
 func (l *Launcher) Upgrade(ctx context.Context) (format int, err error) {
 	directory, err := l.registry() // a client of the directory
 	if err != nil {
 		return 0, err
 	}
-	if err := directory.CheckUpgrade(ctx); err != nil { // first, so that a refused upgrade changes nothing
-		return 0, err
-	}
-	if err := l.storeFormat(DataVersion); err != nil {
-		return 0, err
-	}
-	format, err = directory.Raise(ctx) // switches the running cluster to the new format
+	format, err = directory.Raise(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("upgrade the data format: %w", err)
 	}
-	return format, nil
+	return format, l.storeFormat(format)
 }
 
-// storeFormat raises the format in cluster.json.
+// UpgradeOwnNodes raises the format of a cluster that has just started, if all its members are this launcher's. None of them can
+// return with another program, so there is no reason to wait for the dead ones. If this fails, the directory's leader
+// raises the format later.
+func (l *Launcher) UpgradeOwnNodes(ctx context.Context) {
+	l.mu.Lock()
+	format := l.state.Settings.Version
+	own := l.state.ids()
+	l.mu.Unlock()
+	directory, err := l.registry()
+	if format == message.LatestFormat || err != nil {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, directoryTimeout)
+	defer cancel()
+	d, err := directory.Directory(ctx)
+	joinedByItself := func(n message.Node) bool { return !slices.Contains(own, n.ID) }
+	if err == nil && !slices.ContainsFunc(d.Present(), joinedByItself) {
+		_, _ = l.Upgrade(ctx)
+	}
+}
+
+// storeFormat raises the format in cluster.json, so that older releases refuse the cluster before they start a node.
 func (l *Launcher) storeFormat(format int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	before := l.state
-	if before.Settings.Version >= format {
+	if !l.state.raiseFormat(format) {
 		return nil
 	}
 
-	l.state.Made = before.initialSettings().Version // remember the format at creation, which Settings.Version is about to lose
-	l.state.Settings.Version = format
 	err := l.save()
 	if err != nil {
 		l.state = before

@@ -55,8 +55,6 @@ func (l *Launcher) cutZone(where string) (host, zone string, err error) {
 		err = message.Errorf(message.InvalidArgument, "a zone requires a host; also name the host of the new node")
 	case listed != zone:
 		err = message.Errorf(message.InvalidArgument, "the hostfile puts host %s in zone %s, not %s; omit the zone or choose another host", host, listed, zone)
-	case l.state.Settings.Version < message.ZonesFormat:
-		err = message.Errorf(message.Unsupported, "the cluster's data format does not support zones; run `upgrade` first")
 	}
 	return host, zone, cmp.Or(CheckZone(zone), err)
 }

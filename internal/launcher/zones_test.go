@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"dmalloc/message"
 )
 
 func TestZonesOfHosts(t *testing.T) {
@@ -23,7 +21,6 @@ func TestZonesOfHosts(t *testing.T) {
 		}
 	}
 	l := &Launcher{cfg: Config{Hosts: []Host{{Name: "a", Zone: "x"}}}}
-	l.state.Settings.Version = message.ZonesFormat
 	for where, want := range map[string]string{"b zone=y": "b y <nil>", "a zone=x": "a x <nil>", "a zone=y": "in zone x", " zone=y": "requires a host", "b zone=": "invalid zone"} {
 		if got := fmt.Sprintln(l.cutZone(where)); !strings.Contains(got, want) {
 			t.Errorf("%q: %s, want %s", where, got, want)

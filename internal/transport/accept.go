@@ -96,11 +96,7 @@ func (t *Transport) serve(raw net.Conn) {
 	c.since.Store(int64(since))
 
 	// The dialer is either a client (NoNode) or a node.
-	if h.from == message.NoNode {
-		// Compatibility: the register service may later need to know whether the client's program predates data format 8. The
-		// probe sends nothing until then (layouts.go).
-		c.layouts = newLayoutProbe(c)
-	}
+	c.checkFormat(h.hello)
 	if isNode(h.from) {
 		// The node is evidently up, so this side's dialers for it stop backing off. Their connections stay open.
 		c.link = t.link(h.from)
@@ -121,11 +117,6 @@ func (t *Transport) serve(raw net.Conn) {
 	}
 
 	_ = c.run(t.ctx) // no local request depends on an accepted connection; the dialer reports the failure
-
-	// Compatibility: the node counts the connected clients that predate data format 6 (release.go). If this was one, it no
-	// longer counts.
-	clientVersion := c.release
-	t.oldClients.disconnected(clientVersion)
 }
 
 // acceptedHello is the hello of an accepted connection, with the role and the credentials of its sender.

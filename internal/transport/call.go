@@ -47,7 +47,7 @@ func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint6
 	m.Target = to
 	f := frame{kind: kindRequest, src: t.cfg.Self, dst: to}
 	pending := pendingRequest{sink: s, tag: tag, local: true} // local: it is not proxied for a client
-	id, e := t.sendRequest(&f, t.forWire(m), pending)         // forWire omits a field that older programs cannot decode
+	id, e := t.sendRequest(&f, m, pending)
 	if e != nil {
 		s.Done(tag, nil, e)
 	}
@@ -59,7 +59,6 @@ func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint6
 func (t *Transport) Tell(to message.NodeID, m *message.Message) error {
 	m.Source = t.cfg.Self
 	m.Target = to
-	m = t.forWire(m)
 	l, e := t.nextLink(to)
 	if e != nil {
 		t.count(unroutable)

@@ -57,24 +57,9 @@ func (c *conn) withCaller(payload []byte) []byte {
 	}
 
 	m.Caller = c.callerOf(c.role, m)
-	stated, err := c.t.forWire(m).Append(nil)
+	stated, err := m.Append(nil)
 	if err != nil {
 		panic(err) // a message that was decoded can always be encoded again (MESSAGE1)
 	}
 	return stated
-}
-
-// forWire returns the message to send in place of m. Programs from before message.CallerFormat cannot decode the field Caller,
-// so the result omits it unless the cluster has reached that format.
-func (t *Transport) forWire(m *message.Message) *message.Message {
-	if m.Caller == message.AnyCaller {
-		return m
-	}
-	if t.cfg.Format != nil && t.cfg.Format() >= message.CallerFormat {
-		return m
-	}
-
-	plain := *m
-	plain.Caller = message.AnyCaller
-	return &plain
 }

@@ -47,8 +47,7 @@ func TestCallerOfARequest(t *testing.T) {
 	}
 }
 
-// An older node refuses a message that has a field which it does not know.
-func TestRelayStatesTheCallerOnlyInItsFormat(t *testing.T) {
+func TestRelayStatesTheCaller(t *testing.T) {
 	ann := message.UnixCaller(1000)
 	forged := message.New(message.READ)
 	forged.Caller = message.AdminCaller
@@ -57,11 +56,8 @@ func TestRelayStatesTheCallerOnlyInItsFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for format, want := range map[int]message.Caller{message.CallerFormat - 1: message.AnyCaller, message.CallerFormat: ann} {
-		relay := &Transport{cfg: Config{Format: func() int { return format }}}
-		m, err := message.Decode((&conn{t: relay, node: message.NoNode, user: ann}).withCaller(payload))
-		if err != nil || m.Caller != want {
-			t.Errorf("format %d: the relayed request is %+v, %v, want the caller %d", format, m, err, want)
-		}
+	m, err := message.Decode((&conn{t: &Transport{}, node: message.NoNode, user: ann}).withCaller(payload))
+	if err != nil || m.Caller != ann {
+		t.Errorf("the relayed request is %+v, %v, want the caller %d", m, err, ann)
 	}
 }

@@ -43,9 +43,7 @@ type conn struct {
 
 	numProxied atomic.Int32 // this client's proxied requests in flight
 
-	// A hello does not show how old a client's program is, so a node finds that out by probing the client when it matters.
-	release *Release     // whether a client is from before format 6; nil until it has been probed; owned by the reader
-	layouts *LayoutProbe // whether it is from before format 8, and lacks register layouts; nil unless the peer is a client
+	format clientFormat // whether a client may be served
 
 	manyCallers bool         // a reply of the current batch of frames found several requests in flight; owned by the reader
 	since       atomic.Int64 // a stall.Moment: every unread request arrived after it (TRANSPORT9); only for accepted connections

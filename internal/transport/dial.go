@@ -310,6 +310,7 @@ func (t *Transport) dialOnce(ctx context.Context, address string, h hello) (*con
 
 // clientHandshake sends h, reads the listener's hello, and checks that the listener is the expected node of the expected cluster.
 func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error) {
+	h = stateFormat(h)
 	h = t.offerKeys(h) // a client that has a token says so in its hello
 
 	if _, err := nc.Write(h.frame().append(nil)); err != nil {

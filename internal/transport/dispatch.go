@@ -16,17 +16,15 @@ import (
 
 // dispatch handles an incoming frame. An error means that the peer violated the protocol, and closes the connection.
 func (c *conn) dispatch(f *frame) error {
-	// A node may send a client a probe, to find out how old the client's program is (release.go, layouts.go). These two calls
-	// return true if f is the client's reply to such a probe. They come first, because validate accepts only requests from a client.
-	// noteRelease also sends its probe, when the client first needs it.
-	if c.node == message.NoNode && c.noteRelease(f) {
-		return nil
-	}
-	if c.layouts.takeAnswer(f) {
-		return nil
+	if c.format.unknown && !isPing(f) { // before validate, which accepts only requests from a client
+		return c.awaitFormat(f)
 	}
 	if err := c.validate(f); err != nil {
 		return err
+	}
+	if c.format.tooOld {
+		c.refuseOldClient(f)
+		return nil
 	}
 
 	t := c.t
@@ -155,8 +153,6 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 		Incarnation: c.incarnation,
 		Role:        role,
 		Since:       c.earliestRequest(), // the earliest time at which the request can have arrived (TRANSPORT9)
-		Release:     c.release,
-		Layouts:     c.layouts,
 		Credential:  c.credential,
 	}
 	peer.Caller = c.callerOf(role, m) // on whose behalf the request is made (TRANSPORT17)
@@ -190,7 +186,7 @@ func (x *inboundRequest) reply(a *message.Message) {
 	own := *a // copy it: the caller may have cached a for retries of the request
 	own.Source = c.t.cfg.Self
 	own.Target = to
-	own.Caller = message.AnyCaller // a may be a copy of the request, and older clients cannot decode this field
+	own.Caller = message.AnyCaller // a may be a copy of the request
 	if len(own.Path) == 0 {
 		own.Path = x.path
 	}
@@ -223,6 +219,22 @@ func (x *inboundRequest) reply(a *message.Message) {
 	own.Source = c.t.cfg.Self
 	own.Target = to
 	c.sendOrClose(&back, &own)
+}
+
+// refuseRequest answers a client's request without decoding it, whether it is for this node or for another.
+func (c *conn) refuseRequest(f *frame, code message.Code, text string) {
+	self := c.t.cfg.Self
+	c.t.count(requestsRefused)
+	if f.dst != self {
+		c.sendOrClose(unsent(f.dst, code, "%s", text).failureFrame(self, f.src, f.id), nil)
+		return
+	}
+
+	refusal := message.New(message.OK)
+	refusal.Status = code
+	refusal.Text = text
+	x := inboundRequest{c: c, id: f.id, src: f.src, from: message.NoNode}
+	x.reply(refusal)
 }
 
 // checkIncarnations strips the incarnations from a raft or chunk frame. It returns the sender's incarnation, and the rest of the

@@ -82,7 +82,7 @@
 //	TRANSPORT9  After the process has stalled, its sockets hold stale requests that cannot be told from new ones. Until a
 //	    connection has been seen empty shortly after the stall, Peer.Since tells Handle that its requests may predate the stall,
 //	    and none of them is relayed. If the machine slept, the connection is closed instead.
-//	TRANSPORT10 From cluster format 6 on, the hello of a Raft or bulk connection carries the format in place of the version.
+//	TRANSPORT10 The hello of a Raft or bulk connection carries the cluster's format in place of the version.
 //	    A program that does not know that format refuses the connection, so it receives no log entries and no votes.
 //	TRANSPORT11 With Config.Guard, frames are exchanged only with this Unix user's processes on this machine and with peers
 //	    that prove a key (package auth), whichever side dialed. Authentication is part of the handshake of TRANSPORT3.
@@ -101,6 +101,7 @@
 //	    (socket.go).
 //	TRANSPORT19 Requests that are longer than any transaction of the guaranteed size share one budget of bytes for all clients.
 //	    Beyond it, a node discards such a request as it arrives, and replies Busy (large.go).
+//	TRANSPORT20 No request of a client from before the previous data format is handled or relayed (clientformat.go).
 //
 // The package knows nothing of Dragonboat or of the directory's rules, and never retries a request. Package client retries,
 // and package owner connects Dragonboat to the transport. Next: package owner.

@@ -3,22 +3,21 @@ package transport
 import (
 	"testing"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
-// TRANSPORT10. Released programs accept only Version, so they take part up to format 5 and no further.
+// TRANSPORT10
 func TestRaftNeedsAProgramThatKnowsTheFormat(t *testing.T) {
-	for _, format := range []int{directory.Unannounced, directory.Latest, directory.Latest + 1} {
+	for _, format := range []int{message.PreviousFormat, message.LatestFormat, message.LatestFormat + 1} {
 		w := newNetwork(t, 2, nil, func(c *Config) {
 			c.Format = func() int { return format }
 			c.Chunk = func(message.NodeID, uint64, []byte) bool { return true }
 		})
 		from := w.nodes[0]
-		if releasedAccepts := from.helloVersion(classRaft) == Version; releasedAccepts != (format <= 5) {
+		if int(from.helloVersion(classRaft)) != format {
 			t.Errorf("format %d: the hello offers version %d", format, from.helloVersion(classRaft))
 		}
-		if err := from.SendChunk(testContext(t), 1, 1, []byte("state")); (err == nil) != (format <= directory.Latest) {
+		if err := from.SendChunk(testContext(t), 1, 1, []byte("state")); (err == nil) != (format <= message.LatestFormat) {
 			t.Errorf("format %d: a snapshot chunk: %v", format, err)
 		}
 		if _, err := from.Call(testContext(t), 1, message.New(message.TEST), nil); err != nil { // so that a refusal can be delivered

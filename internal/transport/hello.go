@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -15,6 +14,10 @@ const (
 	helloLength = headerSize + helloSize     // every hello frame has exactly this length
 	maxRefusal  = headerSize + 2 + 1024      // the length of the longest refuse frame that is accepted
 )
+
+// firstFormatInHello is the first data format that the hello of a Raft connection carries. A node of the previous release sends
+// Version instead while its cluster has an older one.
+const firstFormatInHello = 6
 
 // hello is the first frame that each side sends.
 type hello struct {
@@ -136,12 +139,10 @@ func sanitize(b []byte) string {
 //
 // A program that is too old for the cluster's data format must not take part in Raft (TRANSPORT10). The version is the only
 // field of a hello that can make such a program refuse the connection. Raft and bulk connections therefore send the format in
-// its place, once the format is above directory.Unannounced, which is 5.
+// its place.
 func (t *Transport) helloVersion(c class) uint8 {
 	if c != classMessage && t.cfg.Format != nil {
-		if f := t.cfg.Format(); f > directory.Unannounced {
-			return uint8(f)
-		}
+		return uint8(t.cfg.Format())
 	}
 	return Version
 }
@@ -150,14 +151,14 @@ func (t *Transport) helloVersion(c class) uint8 {
 func (t *Transport) checkHello(h hello) *message.Error {
 	self := t.cfg.Self
 	fromClient := h.from == message.NoNode
-	carriesFormat := h.class != classMessage && h.version > directory.Unannounced // TRANSPORT10
+	carriesFormat := h.class != classMessage && h.version >= firstFormatInHello // TRANSPORT10
 	anyCluster := fromClient && h.cluster == 0
 
 	switch {
-	case h.version > directory.Latest && h.class != classMessage:
+	case h.version > message.LatestFormat && h.class != classMessage:
 		return message.Errorf(message.Unsupported,
 			"the cluster has data format %d, but the dmalloc binary on node %s supports formats up to %d; install a newer version",
-			h.version, self, directory.Latest)
+			h.version, self, message.LatestFormat)
 	case h.version != Version && !carriesFormat:
 		return message.Errorf(message.Unsupported,
 			"the peer offered protocol version %d, but node %s uses version %d; use the same version of dmalloc on both sides",

@@ -185,7 +185,7 @@ func (s rawConn) expectClosed() {
 }
 
 func clientHello() hello {
-	return hello{from: message.NoNode, to: message.NoNode, version: Version, cluster: testCluster}
+	return stateFormat(hello{from: message.NoNode, to: message.NoNode, version: Version, cluster: testCluster})
 }
 
 func nodeHello(n message.NodeID, c class, incarnation uint64) hello {

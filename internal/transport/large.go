@@ -127,18 +127,7 @@ func (c *conn) refuseLarge(r *bufio.Reader, n int) error {
 		return err
 	}
 
-	self := c.t.cfg.Self
-	c.t.count(requestsRefused)
-	text := fmt.Sprintf("node %s is busy with other large transactions; nothing was changed; try again", self)
-	if f.dst == self {
-		busy := message.New(message.OK)
-		busy.Status = message.Busy
-		busy.Text = text
-		x := inboundRequest{c: c, id: f.id, src: f.src, from: message.NoNode}
-		x.reply(busy)
-	} else {
-		c.sendOrClose(unsent(f.dst, message.Busy, "%s", text).failureFrame(self, f.src, f.id), nil)
-	}
-	c.queue.wakeWriter() // the reader may have corked the queue, and is about to wait for the next frame
+	text := fmt.Sprintf("node %s is busy with other large transactions; nothing was changed; try again", c.t.cfg.Self)
+	c.refuseRequest(&f, message.Busy, text)
 	return nil
 }

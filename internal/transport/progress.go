@@ -18,7 +18,7 @@ import (
 // progress. It is a quarter of the time for which a client lets a node be silent.
 const progressInterval = 30 * time.Millisecond
 
-// progressID is the ID of the alive frames that report progress. No request has it, so older clients take only the sign of life.
+// progressID is the ID of the alive frames that report progress. No request has it.
 const progressID = 0
 
 // progressReader reads from the socket of a connection, and notices a frame that arrives in parts. It reads no clock for a frame

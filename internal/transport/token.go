@@ -33,13 +33,11 @@ const LauncherRealm = "launcher"
 
 const (
 	// tokensFollow is set in the class byte of a listener's hello if its token list comes next: a u32 length, then JSON.
-	// Older programs ignore both, because they close the connection of Identify after the hello.
 	tokensFollow class = 0x80
 	maxTokenList       = 8 << 20 // bytes
 )
 
-// challenge is an authentication challenge, sent as a refuse frame with a nonzero ID. Older programs treat it as a refusal and
-// show its text.
+// challenge is an authentication challenge, sent as a refuse frame with a nonzero ID.
 type challenge uint64
 
 func (challenge) Error() string { return auth.ErrNoToken.Error() }
@@ -110,9 +108,8 @@ func (t *Transport) refused(nc net.Conn, credential string, why error) {
 	}
 }
 
-// keysOffered is a flag that a client sends in the incarnation field of its hello, which it does not otherwise use. The flag
-// asks for a challenge even if the client runs as the listener's Unix user, so that a token's role also limits that user. Older
-// programs ignore it.
+// keysOffered is a flag that a client sends in the incarnation field of its hello, in place of its format. The flag
+// asks for a challenge even if the client runs as the listener's Unix user, so that a token's role also limits that user.
 const keysOffered = 1
 
 func (h hello) offersKeys() bool { return h.from == message.NoNode && h.incarnation == keysOffered }

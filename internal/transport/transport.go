@@ -23,12 +23,6 @@ type Peer struct {
 	// Since is the earliest time at which the request can have arrived (TRANSPORT9). After a stall of this process, a request may
 	// have waited in its socket since before the stall, and so be much older than it seems.
 	Since stall.Moment
-	// Release tells whether the sender's program is from before data format 6. It is nil unless the sender is a directly
-	// connected client that has used tables or snapshots.
-	Release *Release
-	// Layouts can find out whether the sender's program is from before format 8, and so lacks register layouts. It is nil unless the
-	// sender is a directly connected client.
-	Layouts *LayoutProbe
 	// Credential names the token or certificate of the peer at Address, and contains no secret.
 	Credential string
 	// Caller is the user for whom the request is sent. It replaces the one that the request states (TRANSPORT17).
@@ -136,7 +130,6 @@ func (l *Limits) queueSize(c class) int {
 
 // Transport sends frames to other nodes and receives theirs. It is safe for concurrent use.
 type Transport struct {
-	oldClients oldClients // the connected clients from before format 6
 	cfg        Config
 	epoch      time.Time       // timestamps in this package are monotonic nanoseconds since epoch
 	ctx        context.Context // ends at Close

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -18,10 +17,10 @@ func upgradeVerb() repl.Verb {
 		Run:            upgrade,
 		Effects:        []repl.Effect{repl.NoChange},
 		NoAbbreviation: true,
-		Does:           "upgrade the cluster to the latest data format",
-		More: "A persistent cluster keeps the data format that it was created with, and lacks the features of later " +
-			"formats, such as names, until you upgrade it. Older dmalloc versions cannot open an upgraded cluster, so " +
-			"copy the data directory first if you might need to go back.",
+		Does:           "finish a rolling upgrade without waiting for dead nodes",
+		More: "The data format rises by itself, once every node runs the new version of dmalloc or has been dead for " +
+			"--replace-after. This command raises it now, unless a running node has the previous version. That version " +
+			"cannot open the data afterward, so a dead node can then return only with the new one.",
 		Examples: []string{"upgrade"},
 	}
 }
@@ -34,9 +33,9 @@ type upgrader interface {
 // upgrade is the command `upgrade`.
 func upgrade(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	d, err := s.Heap.Directory(c.Ctx)
-	mayBeOld := err != nil || d.Format() < directory.Latest
+	mayBeOld := err != nil || d.Format() < message.LatestFormat
 	if mayBeOld {
-		if err := s.Confirm(c, "Older dmalloc versions will not be able to open the cluster after the upgrade."); err != nil {
+		if err := s.Confirm(c, "The previous version of dmalloc will not be able to open the cluster after the upgrade."); err != nil {
 			return repl.Result{}, err
 		}
 	}
@@ -61,14 +60,8 @@ func upgrade(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	result := repl.Result{
+	return repl.Result{
 		Text:   fmt.Sprintf("the cluster now uses data format %d\n", format),
 		Fields: []repl.Field{{"format", format}},
-	}
-	if format < directory.Latest {
-		result.Note = fmt.Sprintf("note: an older version of dmalloc handled this request; "+
-			"for format %d, install the new version on all hosts, and run `upgrade` again",
-			directory.Latest)
-	}
-	return result, nil
+	}, nil
 }

@@ -69,8 +69,8 @@ func (c *Company) largestAllocation(rules *rules) uint64 {
 
 // ClampCapacity is the capacity that CAPACITY would set now: at most the window, and at least the pages in use. Values may occupy
 // pages beyond the present capacity (the reserve, KEYS3), but those do not raise it.
-func (c *Company) ClampCapacity(to uint64, format int) uint64 {
-	return c.clampCapacity(rulesOf(format), to)
+func (c *Company) ClampCapacity(to uint64) uint64 {
+	return c.clampCapacity(latestRules, to)
 }
 
 func (c *Company) clampCapacity(rules *rules, to uint64) uint64 {

@@ -147,17 +147,14 @@ type Status struct {
 	Leases      uint64 // active leases
 }
 
-// Status is StatusIn for the latest format.
-func (c *Company) Status() Status { return c.StatusIn(message.LatestFormat) }
-
-// StatusIn summarizes the company. Only LargestFree depends on the cluster's format.
-func (c *Company) StatusIn(format int) Status {
+// Status summarizes the company.
+func (c *Company) Status() Status {
 	return Status{
 		// c.used counts whole arenas, although their entirely free pages (Space.Whole) take no memory. The cost of the keys is
 		// offset against those pages, and only the excess is added. remaining(a, b) is a-b, or 0 if b is larger.
 		Used:        c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()),
 		Capacity:    c.cfg.Capacity,
-		LargestFree: c.largestAllocation(rulesOf(format)),
+		LargestFree: c.largestAllocation(latestRules),
 		Count:       c.count,
 		Resident:    c.pages.Resident(),
 		PageBytes:   min(c.pageBytes(), c.pageBudget()),

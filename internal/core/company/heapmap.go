@@ -21,12 +21,12 @@ type MapSource struct {
 }
 
 // MapSource captures the extents in bounded time. Like Snapshot, it needs exclusive access to the company.
-func (c *Company) MapSource(format int) *MapSource {
+func (c *Company) MapSource() *MapSource {
 	return &MapSource{
 		figures: heapmap.Map{
 			Allocations: c.count,
 			TableBytes:  c.Stored(),
-			LargestFree: c.largestAllocation(rulesOf(format)),
+			LargestFree: c.largestAllocation(latestRules),
 			Last:        c.lastOperation,
 		},
 		extents: c.cloneExtents(),

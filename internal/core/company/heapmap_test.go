@@ -2,13 +2,12 @@ package company
 
 import (
 	"dmalloc/block"
-	"dmalloc/message"
 )
 
 // checkMap compares a company's map, which is made from its records, with the allocator's free list and the status.
 func checkMap(t fataler, c *Company) {
 	t.Helper()
-	m := c.MapSource(message.LatestFormat).Map()
+	m := c.MapSource().Map()
 	end := c.cfg.firstAddr()
 	for _, r := range m.Ranges {
 		free, _ := c.space.Contains(r.Address)

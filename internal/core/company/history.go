@@ -19,10 +19,10 @@ import (
 // writes and reads the section. A heap snapshot omits the section: released clients must be able to read heap snapshots, and a
 // restore discards the history that the section describes.
 
-// RetryWindows returns for how many milliseconds the company has kept replies and idempotency keys. ok is false before format 7.
-func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
+// RetryWindows returns for how many milliseconds the company has kept replies and idempotency keys.
+func (c *Company) RetryWindows() (replies, keys uint64) {
 	set := &c.clients.evicted
-	return set.Replies.Window(c.clock), set.Keys.Window(c.clock), c.clients.keepsHistory
+	return set.Replies.Window(c.clock), set.Keys.Window(c.clock)
 }
 
 // NoteLostReplies is called after a recovery, which may have lost any recent reply. It moves the horizon for recoveries to the

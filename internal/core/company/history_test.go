@@ -70,8 +70,8 @@ func TestEvictedRequestsAreNotAppliedAgain(t *testing.T) {
 		}
 	}
 	c.reload()
-	if replies, keys, ok := c.RetryWindows(); !ok || replies != 15_000 || keys != retention {
-		t.Errorf("the windows are %d ms and %d ms (%v), want 15000 and %d", replies, keys, ok, retention)
+	if replies, keys := c.RetryWindows(); replies != 15_000 || keys != retention {
+		t.Errorf("the windows are %d ms and %d ms, want 15000 and %d", replies, keys, retention)
 	}
 	expect("a retry with only a key", message.TooOld, addOne(a, 1, 1, keyed(1, 2)))
 	expect("a retry with a key and an age", message.TooOld, addOne(a, 2, 1, message.Attempt{Key: 2, Age: 16_000}))

@@ -128,7 +128,7 @@ func TestOldFormatRefusesAsBefore(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	d.do(changeOf(setValue("large", 196_608)))
 	d.addLongKeys(0, 2000)
-	if r := d.do(malloc(d.StatusIn(5).LargestFree)); r.Size != testCapacity-196_608 {
+	if r := d.do(malloc(d.largestAllocation(rulesOf(5)))); r.Size != testCapacity-196_608 {
 		t.Fatalf("keys took space from an allocation: %+v", r)
 	}
 	r := d.do(changeOf(setValue("large", 5000)))

@@ -90,7 +90,7 @@ func BenchmarkLayout1e6(b *testing.B) {
 	})
 	b.Run("map", func(b *testing.B) {
 		for b.Loop() {
-			c.MapSource(message.LatestFormat).Map()
+			c.MapSource().Map()
 		}
 	})
 	b.Run("walk", func(b *testing.B) {

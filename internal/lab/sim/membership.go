@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
@@ -188,7 +187,7 @@ func (o *owner) updateCapacity() {
 	if !o.g.w.dynamicMembership() || c == nil {
 		return
 	}
-	want := o.heap.ClampCapacity(c.Capacity, directory.Latest) // what the company would make of that capacity
+	want := o.heap.ClampCapacity(c.Capacity) // what the company would make of that capacity
 	if want == o.heap.Status().Capacity {
 		return
 	}

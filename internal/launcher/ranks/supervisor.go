@@ -219,9 +219,6 @@ func (s *supervisor) prepare(resolve Resolver) (failure *Failure) {
 	return nil
 }
 
-const unprotectedWarning = "dmalloc: warning: other users of the cluster may be able to access this program's memory, because its " +
-	"node or the data format is too old; restart the nodes with this version of dmalloc, and run `upgrade` in the shell\n"
-
 // createHeap creates the job's heap, and returns the value for ctlsock.HeapEnv.
 func (s *supervisor) createHeap() string {
 	ctx, cancel := context.WithTimeout(s.ctx, heapTime)
@@ -239,10 +236,6 @@ func (s *supervisor) createHeap() string {
 		return "!" + err.Error() // "!" marks an error, which the rank reports only if it uses the heap
 	}
 	s.release = heap.Release
-
-	if s.spec.Threads && !heap.Protected {
-		_, _ = syscall.Write(s.spec.Streams[stderr], []byte(unprotectedWarning)) // the user may have closed it
-	}
 	return heap.Value
 }
 

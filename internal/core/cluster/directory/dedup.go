@@ -289,11 +289,10 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	return a.result(s.d) // not r: the first attempt gets exactly what a duplicate would, including the check of the basis
 }
 
-// RetryWindows returns for how many milliseconds the directory has retained replies and recognized keys. ok is false before
-// format 7.
-func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
+// RetryWindows returns for how many milliseconds the directory has retained replies and recognized keys.
+func (s *State) RetryWindows() (replies, keys uint64) {
 	x := &s.dedup
-	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), rulesFor(s.d).recordEvictions
+	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock)
 }
 
 // recordsRefusal reports whether m is a valid RECORD of a refusal. Its text is the client's data, and so is replicated state.

@@ -20,8 +20,6 @@ type State struct {
 	index uint64             // of the last applied entry
 	dedup dedup              // the stored replies
 	names nameIndex          // all names, from format 6 on
-
-	programs Programs // the data format that each node's binary supports; not replicated
 }
 
 // New returns the state for the cluster's initial directory, which all owners compute identically.
@@ -81,8 +79,7 @@ func (s *State) execute(m *message.Message) company.Result {
 	}
 
 	s.d = d
-	s.reindex(before, m)             // an upgrade, a restore or a recovery also changes the name index
-	s.programs = s.programs.after(m) // not replicated, so it cannot affect the directory value
+	s.reindex(before, m) // an upgrade, a restore or a recovery also changes the name index
 	return result
 }
 

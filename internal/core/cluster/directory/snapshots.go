@@ -51,7 +51,7 @@ func PauseToken(d *message.Directory) uint64 { return d.Fence() << 2 }
 
 // YieldsToRestore reports whether op is an application's change of the directory that should wait while a restore is being
 // prepared. Otherwise it would raise the epoch, and so invalidate the restore's plan.
-func YieldsToRestore(_ *message.Directory, op message.Op) bool {
+func YieldsToRestore(op message.Op) bool {
 	switch op {
 	case message.TABLEADD, message.TABLEDROP, message.TABLEMOVE, message.JOBADD, message.JOBDROP, message.NAME:
 		return true

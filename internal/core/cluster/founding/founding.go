@@ -45,7 +45,7 @@ type Report struct {
 	Seen     []uint64         `json:"seen,omitempty"`    // the nonces that it saw in its last survey: Step.Seen
 	Site     message.Site     `json:"site,omitzero"`     // its zone and host
 
-	// A member of a cluster sends these. An older binary has no Record and no Known.
+	// A member of a cluster sends these.
 	Cluster string         `json:"cluster,omitempty"` // the cluster's ID; it is empty if and only if the node is new
 	Node    message.Node   `json:"node,omitzero"`     // the member itself
 	Record  *Record        `json:"record,omitempty"`

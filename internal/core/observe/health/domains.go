@@ -2,7 +2,6 @@ package health
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -158,13 +157,8 @@ func (ev *evaluator) placement() {
 		advice = "replicas will move once the other nodes are up and have enough free --memory"
 	case ev.report.Cluster.Replicas == 4 && data == "some companies":
 		advice = "four replicas need four " + avoidable[0].Kind + "s, but three or five need only three"
-	case ev.d.Format() < message.ZonesFormat:
-		advice = "run `upgrade`, and if that does not help, " + advice
 	case ev.d.Chosen && data == "some registers": // the user has chosen the nodes that store registers
 		advice = "use `reg spread` to give them nodes in more " + avoidable[0].Kind + "s"
-	case ring.RegistersIgnoreSites(ev.d) && data == "some registers":
-		advice = fmt.Sprintf("to spread them, rebuild Go programs that use an older client, then run `replicas %d`; if that does not help, %s",
-			ev.report.Cluster.Replicas, advice)
 	}
 	ev.warn("if %s fails, %s lose their quorum; %s", domainNames(avoidable), data, advice)
 }

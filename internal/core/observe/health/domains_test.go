@@ -12,20 +12,11 @@ import (
 func placed(layout string) View {
 	sites := strings.Fields(layout)
 	v := healthyView(len(sites))
-	v.Directory.Raised = message.ZonesFormat
 	for i, site := range sites {
 		n := &v.Directory.Nodes[i]
 		n.Zone, n.Host, _ = strings.Cut(site, "/")
 	}
 	return v
-}
-
-func TestRegistersOfAnOldFormatNeedAnUpgrade(t *testing.T) {
-	v := placed("/a /b /c /a /b /c")
-	v.Directory.Raised = message.ZonesFormat - 1
-	if r := Evaluate(v); r.State != Healthy || !strings.Contains(strings.Join(r.Warnings, ""), "some registers lose their quorum; run `upgrade`") {
-		t.Errorf("%s: %q", r.Verdict, r.Warnings)
-	}
 }
 
 func TestNoReplicaWillMoveToALeavingNode(t *testing.T) {
@@ -79,11 +70,6 @@ func TestCannotLose(t *testing.T) {
 func TestRegistersThatLagNameTheCommand(t *testing.T) {
 	if text := (Cluster{Answering: 5, Replicas: 5, RegisterReplicas: 3, Tolerates: 1}).ToleranceText(); !strings.Contains(text, "`replicas 5`") {
 		t.Error(text)
-	}
-	v := placed("/a /b /c /a /b /c")
-	v.Directory.Settings.Signed, v.Directory.Registers.Replicas = true, 4
-	if r := Evaluate(v); r.State != Healthy || !strings.Contains(strings.Join(r.Warnings, "\n"), "`replicas 3`") {
-		t.Errorf("%s; warnings %q", r.Verdict, r.Warnings)
 	}
 }
 

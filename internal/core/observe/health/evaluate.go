@@ -72,7 +72,7 @@ func Evaluate(v View) Report {
 
 	ev.confirmCatchingUp()
 	ev.capacities()
-	ev.oldClients()
+	ev.format()
 	ev.cutByProbes()
 	ev.setKillCosts()
 	ev.distances()

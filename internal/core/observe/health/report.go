@@ -82,8 +82,6 @@ type Report struct {
 	Partition []string `json:"-"`
 	// Certificates are those that need attention. Warnings mentions them, too.
 	Certificates []Expiry `json:"certificates,omitempty"`
-	// OldClients are the nodes that serve a client from before format 6. While there are any, slots do not move automatically.
-	OldClients []message.NodeID `json:"old_clients,omitempty"`
 	// Backup is nil if no snapshots are scheduled. Warnings mentions its failures, too.
 	Backup *Backup `json:"backup,omitempty"`
 

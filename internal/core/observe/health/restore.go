@@ -20,8 +20,8 @@ func (ev *evaluator) restore() (parts []string) {
 
 	if r := ev.d.Restoring; r != nil {
 		parts = append(parts, fmt.Sprintf("the registers of snapshot %.8s have not all been restored yet", r.Undo.Undoes))
-		// The nodes do not finish the restore by themselves if registers are signed, and those of older releases never do.
-		if ev.d.Settings.Signed || ev.d.Format() < message.RestoringFormat {
+		// The nodes do not finish the restore by themselves if registers are signed.
+		if ev.d.Settings.Signed {
 			ev.warn("if `snap restore %.8s` was interrupted, run it again, or remove that snapshot to keep the registers as they are",
 				r.Undo.Undoes)
 		}

@@ -39,50 +39,37 @@ func (p Prober) Survey(ctx context.Context, addresses []string) founding.Survey 
 
 // Probe asks the node at an address for its report.
 func (p Prober) Probe(ctx context.Context, address string) founding.Answer {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	report, err := p.ask(ctx, address)
+	var report founding.Report
+	_, a, err := p.Ask(ctx, address, message.PEER)
+	if err == nil {
+		err = a.Err()
+	}
+	if err == nil {
+		err = json.Unmarshal(a.Data, &report)
+	}
 	if err != nil {
 		return founding.Answer{Address: address, Failure: reason(err)}
 	}
-	return founding.Answer{Address: address, Report: report}
+	return founding.Answer{Address: address, Report: &report}
 }
 
-// ask connects to an address as a client, and returns the report of the node that listens there.
-func (p Prober) ask(ctx context.Context, address string) (*founding.Report, error) {
+// Ask connects to an address as a client, and sends one request to the node that listens there. It returns the ID of that node's
+// cluster, and its reply.
+func (p Prober) Ask(ctx context.Context, address string, op message.Op) (cluster string, reply *message.Message, err error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
 	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: p.TLS, Guard: p.Guard, Keys: p.Keys})
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
 	defer t.Close()
+
 	identity, err := t.Enter(ctx, address) // the handshake says which node and cluster it is
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
-
-	call := func(op message.Op, into any) error {
-		a, err := t.Call(ctx, identity.Node, message.New(op), nil)
-		if err == nil {
-			err = a.Err()
-		}
-		if err != nil {
-			return err
-		}
-		return json.Unmarshal(a.Data, into)
-	}
-
-	var report founding.Report
-	err = call(message.PEER, &report)
-	if message.CodeOf(err) == message.InvalidArgument {
-		// A release that is too old to work with this one lacks PEER. Its status still shows that a cluster exists here.
-		var s message.NodeStatus
-		err = call(message.STATUS, &s)
-		report = founding.Report{
-			Cluster: fmt.Sprintf("%016x", identity.Cluster),
-			Node:    message.Node{ID: s.ID, Address: s.Address, HTTP: s.HTTP, Boot: s.Boot, Incarnation: s.Incarnation},
-		}
-	}
-	return &report, err
+	reply, err = t.Call(ctx, identity.Node, message.New(op), nil)
+	return fmt.Sprintf("%016x", identity.Cluster), reply, err
 }
 
 // reason describes a failed probe briefly, and in the same words each time, so that a log need not repeat it.

@@ -1,12 +1,20 @@
-// Package upgrade ensures that every member of a cluster runs a program that supports the cluster's data format. It refuses:
+// Package upgrade raises the cluster's data format, and keeps the cluster within it meanwhile.
 //
-//   - a request that the current format does not have, because an older program could not apply it (format.go);
-//   - a node that joins or starts with a program that is too old (upgrade.go);
-//   - an upgrade of the format while a member is unreachable or runs such a program (upgrade.go).
+//	 stored by an              a node's first start              every member supports the latest format
+//	older release ──────────────────────────────▶ previous ──────────────────────────────────────────▶ latest
+//	                      (raise.go)               format       or has been dead for --replace-after
+//	                                                                         (upgrade.go)
 //
-// These checks run before the log, and not when an entry is applied, because released programs apply the same log and must reach the
-// same state.
+// A cluster serves requests in two formats only: the latest, and during a rolling upgrade that of the previous release.
 //
-// A check that must ask other nodes runs in one of the node's query slots. docs/design/formats.md lists the formats.
+//	UPGRADE1  While its directory shows a format before the previous one, a node neither logs a request nor sends one to a company,
+//	    except for the raise itself. It records its start only afterward.
+//	UPGRADE2  No operation is logged before the cluster has the format that its Spec names (gate.go).
+//	UPGRADE3  The format does not rise above the previous one while a member that answers lacks the new one.
+//	UPGRADE4  A node that lacks the cluster's format can neither join nor start.
+//
+// These checks run before the log, and not when an entry is applied, because the previous release applies the same log and must reach
+// the same state. docs/design/formats.md has the whole design.
+//
 // Next: package directory, which stores the format.
 package upgrade

@@ -3,7 +3,6 @@ package upgrade
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
@@ -11,18 +10,17 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// surveyTimeout is how long members get to say which formats they support.
-const surveyTimeout = 2 * time.Second
-
-// dismissTimeout limits the removal of a node whose program is too old.
-const dismissTimeout = 5 * time.Second
+const (
+	surveyTimeout  = 2 * time.Second // for the members to say which formats they support
+	surveyInterval = time.Second     // between the leader's surveys during a rolling upgrade
+	raiseTimeout   = 10 * time.Second
+)
 
 // Host is what this package needs of its node.
 type Host interface {
@@ -30,17 +28,31 @@ type Host interface {
 
 	// SetDirectory makes d the node's cached directory, unless d is older.
 	SetDirectory(d *message.Directory)
+	// FreshDirectory reads the directory linearizably, and caches it.
+	FreshDirectory(ctx context.Context) (*message.Directory, error)
+	// AskOnce sends a request to a node, which may be this one, and waits for the reply.
+	AskOnce(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error)
+	// LostNodes returns the nodes that have been dead for --replace-after.
+	LostNodes() map[message.NodeID]bool
+	// StartRecorded reports whether the directory has recorded this start of the node.
+	StartRecorded() bool
 }
 
-// Service makes the checks of one node. The data format is in the directory, so the service has no state of its own.
-type Service struct{ host Host }
+// Service is one node's part in raising the format. The format itself is in the directory.
+type Service struct {
+	host     Host
+	supports int             // the newest format that this node supports
+	raising  wait.SingleTask // raiseIfSupported
+}
 
-// New returns the service.
-func New(host Host) *Service { return &Service{host: host} }
+// New returns the service. supports is the newest format that the node claims to support, or 0 for the latest.
+func New(host Host, supports int) *Service {
+	return &Service{host: host, supports: cmp.Or(supports, message.LatestFormat)}
+}
 
-// Service returns the handlers. The node also calls Allows for every request that it logs.
+// Service returns the handlers and the hook. The node also calls Allows for every request that it logs.
 func (s *Service) Service() service.Service {
-	return service.Service{Name: "upgrade", Handlers: map[message.Op]service.Handler{
+	return service.Service{Name: "upgrade", Tick: s.tick, Handlers: map[message.Op]service.Handler{
 		message.FORMAT:  s.handleFormat,
 		message.UPGRADE: s.handleUpgrade,
 		message.ADMIT:   s.handleJoiner,
@@ -48,56 +60,42 @@ func (s *Service) Service() service.Service {
 	}}
 }
 
-// handleJoiner handles ADMIT, with which a new node joins, and BOOT, which records each start of a node. It refuses a node whose
-// program does not support the cluster's format.
-func (s *Service) handleJoiner(m *message.Message, reply service.Reply) {
-	d := s.host.Directory()
-	supported := directory.Announced(m)
-	if supported >= d.Format() {
-		s.host.Submit(m, reply)
+// tick lets the directory's leader end a rolling upgrade.
+func (s *Service) tick() {
+	if s.host.Directory().Format() >= s.supports || !s.host.StartRecorded() {
 		return
 	}
-
-	code := message.InvalidArgument
-	if m.Op == message.BOOT {
-		code = message.Corrupt // the only refusal at which released programs exit
-		s.dismissNewcomer(d, m)
+	if r := s.host.Replica(0); r != nil && r.Leads() && !r.Held() {
+		s.raising.Start(s.host.Go, s.raiseIfSupported)
 	}
-	reply(m.Answer(code, fmt.Sprintf("the cluster uses data format %d, but this node's version of dmalloc supports formats up to %d; install the version that the other nodes run, and restart the node", d.Format(), supported)))
 }
 
-// dismissNewcomer removes the sender of a refused BOOT if it has never started. It was admitted because its ADMIT did not
-// show how old its program is, and would otherwise stay a dead member.
-func (s *Service) dismissNewcomer(d *message.Directory, boot *message.Message) {
-	var sender message.Node
-	if json.Unmarshal(boot.Data, &sender) != nil || !neverStarted(d.Node(sender.ID)) {
-		return
+// raiseIfSupported raises the format if every member supports the new one. It waits for a member that does not answer until that
+// is lost, because the member may be about to return with the previous release, which an operator can still go back to.
+func (s *Service) raiseIfSupported() {
+	defer wait.Sleep(s.host.Context(), surveyInterval)
+	ctx, cancel := wait.Within(s.host.Context(), raiseTimeout)
+	defer cancel()
+
+	lost := s.host.LostNodes()
+	isLost := func(x message.Node) bool { return lost[x.ID] }
+	members := slices.DeleteFunc(startedMembers(s.host.Directory()), isLost)
+	for _, answer := range s.survey(ctx, members) {
+		if answer.err != nil || answer.supports < s.supports {
+			return
+		}
 	}
 
-	s.host.Go(func() {
-		ctx, cancel := wait.Within(s.host.Context(), dismissTimeout)
-		defer cancel()
-		current, err := s.host.Heap().Decided(ctx) // d may be older than the node's first start
-		if err == nil && neverStarted(current.Node(sender.ID)) {
-			err = s.host.Heap().Dismiss(ctx, sender.ID)
-		}
-		if err != nil && s.host.Context().Err() == nil {
-			s.host.Log().Warn("failed to remove a node whose version is too old", "node", sender.ID, "error", err)
-		}
-	})
+	if _, err := s.host.Heap().Raise(ctx); err != nil && s.host.Context().Err() == nil {
+		s.host.Log().Warn("failed to raise the data format; trying again", "error", err)
+	}
 }
 
-// neverStarted reports whether a node was admitted, but the directory has accepted no BOOT from it. Only a node that has joined
-// by ADMIT has a Key.
-func neverStarted(x *message.Node) bool {
-	return x != nil && x.Key != 0 && x.Boot == 0 && x.Incarnation == 0
-}
-
-// handleFormat handles FORMAT. It replies with the newest format that this program supports. If m.Value names a format, it first
+// handleFormat handles FORMAT. It replies with the newest format that this node supports. If m.Value names a format, it first
 // checks that the cluster could be upgraded to that one, without upgrading it.
 func (s *Service) handleFormat(m *message.Message, reply service.Reply) {
 	a := m.Answer(message.Done, "")
-	a.Value = directory.Latest
+	a.Value = uint64(s.supports)
 	if m.Value != 0 {
 		s.checkUpgrade(m, reply, func() { reply(a) })
 		return
@@ -107,12 +105,17 @@ func (s *Service) handleFormat(m *message.Message, reply service.Reply) {
 
 // handleUpgrade handles UPGRADE.
 func (s *Service) handleUpgrade(m *message.Message, reply service.Reply) {
+	if m.Value <= message.PreviousFormat { // this node writes entries of that format already, so no member can prevent it
+		m.Value = message.PreviousFormat
+		s.host.Submit(m, reply)
+		return
+	}
 	s.checkUpgrade(m, reply, func() { s.host.Submit(m, reply) })
 }
 
-// checkUpgrade calls allowed if all members support the format in m.Value. Otherwise it replies with a refusal. It does not block,
-// so its steps are callbacks, which run in this order: r.Read confirms that this node leads the directory, Slow runs
-// surveyFormats in a query slot, and decide acts on the verdict.
+// checkUpgrade calls allowed unless a member answers that it lacks the format in m.Value (UPGRADE3). In that case it replies with a
+// refusal. It does not block, so its steps are callbacks, which run in this order: r.Read confirms that this node leads the
+// directory, Slow runs judgeUpgrade in a query slot, and decide acts on the verdict.
 func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed func()) {
 	r := s.host.Replica(0) // company 0 is the directory
 	m.Company = 0
@@ -121,7 +124,6 @@ func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed 
 		return
 	}
 
-	// decide receives the verdict of surveyFormats.
 	decide := func(a *message.Message) {
 		if a.Status == message.Done {
 			allowed()
@@ -137,46 +139,37 @@ func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed 
 			reply(a)
 			return
 		}
-		s.host.Slow(m, decide, surveyTimeout, func(ctx context.Context) (*message.Message, error) {
-			return s.surveyFormats(ctx, r, m), nil
+		s.host.Slow(m, decide, raiseTimeout, func(ctx context.Context) (*message.Message, error) {
+			verdict, err := s.judgeUpgrade(ctx, m)
+			if err != nil {
+				return nil, err
+			}
+			r.View(func(state owner.Machine) { verdict.Index = state.Index() }) // without it, Unsupported means "ask another node"
+			return verdict, nil
 		})
 	})
 }
 
-// surveyFormats asks all members for their formats, and returns the verdict on an upgrade to m.Value.
-func (s *Service) surveyFormats(ctx context.Context, r *owner.Replica, m *message.Message) *message.Message {
-	var (
-		d        *message.Directory
-		programs directory.Programs // the format that each node announced at its last start
-		index    uint64
-	)
-	r.View(func(state owner.Machine) {
-		if machine, ok := state.(*owner.Directory); ok {
-			d = machine.Current()
-			programs = machine.Programs()
-			index = machine.Index()
-		}
-	})
-	if d == nil {
-		return m.Answer(message.Unavailable, fmt.Sprintf("node %s is no longer an owner of the directory; try again", s.host.ID()))
+// judgeUpgrade asks all members for their formats, and returns the verdict on an upgrade to m.Value. A member that does not answer
+// is no obstacle. If it returns without the new format, handleJoiner refuses it.
+func (s *Service) judgeUpgrade(ctx context.Context, m *message.Message) (*message.Message, error) {
+	d, err := s.host.FreshDirectory(ctx)
+	if err != nil {
+		return nil, err
 	}
-	if m.Value <= uint64(d.Format()) { // nothing would change
-		return m.Answer(message.Done, "")
+	format := int(min(m.Value, math.MaxInt32))
+	if format <= d.Format() { // nothing would change
+		return m.Answer(message.Done, ""), nil
 	}
 
-	members := d.Present()
-	format := int(min(m.Value, math.MaxInt32))
-	blockers := make([]string, len(members))
-	var wg sync.WaitGroup
-	for i, x := range members {
-		if !neverStarted(&x) { // a node that has never started is checked when it sends BOOT
-			wg.Go(func() { blockers[i] = s.upgradeBlocker(ctx, x.ID, programs[x.ID], format) })
+	var blockers []string
+	for _, answer := range s.survey(ctx, startedMembers(d)) {
+		if answer.err == nil && answer.supports < format {
+			blockers = append(blockers, fmt.Sprintf("node %s runs a version that supports formats up to %d", answer.node, answer.supports))
 		}
 	}
-	wg.Wait()
-	blockers = slices.DeleteFunc(blockers, func(why string) bool { return why == "" })
 	if len(blockers) == 0 {
-		return m.Answer(message.Done, "")
+		return m.Answer(message.Done, ""), nil
 	}
 
 	const maxListed = 3
@@ -184,27 +177,63 @@ func (s *Service) surveyFormats(ctx context.Context, r *owner.Replica, m *messag
 	if more := len(blockers) - maxListed; more > 0 {
 		text += fmt.Sprintf(" (and %d more nodes)", more)
 	}
-	a := m.Answer(message.Unsupported, fmt.Sprintf("cannot upgrade to format %d: %s; nothing was changed; restart each of these nodes with the new version, or remove it with `node remove`", m.Value, text))
-	a.Index = index // without it, clients take Unsupported to mean "ask another node"
-	return a
+	return m.Answer(message.Unsupported, fmt.Sprintf(
+		"cannot upgrade to format %d: %s; nothing was changed; restart each of these nodes with the new version, or remove it with `node remove`",
+		format, text)), nil
 }
 
-// upgradeBlocker says why a member prevents an upgrade to a format, or returns "". announced is the format from the member's
-// last BOOT, or 0 if that is not known.
-func (s *Service) upgradeBlocker(ctx context.Context, id message.NodeID, announced, format int) string {
-	var supported int
-	a, _ := s.host.Heap().Ask(ctx, id, message.New(message.FORMAT))
-	switch {
-	case a != nil && a.Status == message.Done:
-		supported = int(a.Value)
-	case a != nil && a.Status == message.InvalidArgument: // its program does not know FORMAT
-		// Unannounced is the newest format that such a program can know.
-		supported = min(cmp.Or(announced, directory.Unannounced), directory.Unannounced)
-	default: // it may return with any version, and would then be refused
-		return fmt.Sprintf("node %s is unreachable", id)
+// startedMembers returns the members of d, except those that were admitted and have never started. Their first BOOT is checked.
+func startedMembers(d *message.Directory) []message.Node {
+	neverStarted := func(x message.Node) bool {
+		admitted := x.Key != 0 // only a node that has joined by ADMIT has a Key
+		return admitted && x.Boot == 0 && x.Incarnation == 0
 	}
-	if supported >= format {
-		return ""
+	return slices.DeleteFunc(slices.Clone(d.Present()), neverStarted)
+}
+
+// surveyAnswer is a member's answer to FORMAT, or the reason why there is none.
+type surveyAnswer struct {
+	node     message.NodeID
+	supports int
+	err      error
+}
+
+// survey asks the members concurrently which formats they support.
+func (s *Service) survey(ctx context.Context, members []message.Node) []surveyAnswer {
+	ctx, cancel := wait.Within(ctx, surveyTimeout)
+	defer cancel()
+
+	answers := make([]surveyAnswer, len(members))
+	var asking sync.WaitGroup
+	for i, x := range members {
+		asking.Go(func() {
+			supports, err := s.supportedBy(ctx, x.ID)
+			answers[i] = surveyAnswer{node: x.ID, supports: supports, err: err}
+		})
 	}
-	return fmt.Sprintf("node %s runs a version that supports formats up to %d", id, supported)
+	asking.Wait()
+	return answers
+}
+
+// supportedBy asks a node for the newest format that it supports.
+func (s *Service) supportedBy(ctx context.Context, id message.NodeID) (int, error) {
+	if id == s.host.ID() { // the leader must be counted even if it is too busy to answer
+		return s.supports, nil
+	}
+	a, err := s.host.AskOnce(ctx, id, message.New(message.FORMAT))
+	if err != nil {
+		return 0, err
+	}
+	return Supported(a)
+}
+
+// lastSilentFormat is the newest format whose release neither announces its format nor knows the request FORMAT.
+const lastSilentFormat = 5
+
+// Supported returns the newest format that a node may support, according to its reply to FORMAT.
+func Supported(a *message.Message) (int, error) {
+	if a.Status == message.InvalidArgument {
+		return lastSilentFormat, nil
+	}
+	return int(min(a.Value, math.MaxInt32)), a.Err()
 }

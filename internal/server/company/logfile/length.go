@@ -17,8 +17,7 @@ import (
 // in steps of preallocated space, so this costs about 14 extra syncs per 8 MiB.
 //
 // The second file is the one that will become the next journal. Journal.reset truncates it and renames it over the old journal,
-// so a recorded length never outlives the journal that it describes. Older versions of dmalloc, which record no length, start a
-// journal in the same way, so this also holds across a downgrade.
+// so a recorded length never outlives the journal that it describes.
 //
 // The second file contains:
 //

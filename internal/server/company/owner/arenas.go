@@ -27,11 +27,10 @@ func (r *Replica) CompactValues() {
 	}
 }
 
-// valuesNeedCompaction reports whether this replica leads, its values have too many gaps, and the cluster's data format allows
-// COMPACT requests.
+// valuesNeedCompaction reports whether this replica leads, and its values have too many gaps.
 func (r *Replica) valuesNeedCompaction() (due bool) {
 	r.viewAsLeader(func(c *company.Company) { due = c.NeedsCompaction() })
-	return due && r.host.cfg.Format() >= message.CompactionFormat
+	return due
 }
 
 // viewAsLeader calls f with the state of a heap company locked for reading. It does not call f unless this replica leads.

@@ -74,8 +74,6 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 		return
 	}
 
-	batch.Requests = filterMessages(batch.Requests, isNeeded) // an older program sends SnapshotReceived
-
 	h := t.scheduler.h
 	if h.diverged(batch.Requests) { // the leader's log contradicts ours, so the node is exiting (OWNER19)
 		return
@@ -304,7 +302,7 @@ func isLocal(t pb.MessageType) bool {
 }
 
 // isNeeded is false for SnapshotReceived, with which a follower confirms a snapshot. Dragonboat would only turn it into a status
-// that waits for days (ticks.go), and an older program refuses the whole batch that has it.
+// that waits for days (ticks.go).
 func isNeeded(m *pb.Message) bool { return m.Type != pb.SnapshotReceived }
 
 func (t *raftTransport) Name() string { return "dmalloc" }

@@ -67,7 +67,7 @@ func TestStopWhileLoading(t *testing.T) {
 		h.Close()
 
 		cfg := singleNodeConfig(dir)
-		cfg.Journal, cfg.Failed = NewJournal, func(err error) { t.Error(err) }
+		cfg.Failed = func(err error) { t.Error(err) }
 		h, err := Open(cfg)
 		if err != nil {
 			t.Fatal(err)

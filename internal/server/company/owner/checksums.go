@@ -1,15 +1,14 @@
 package owner
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"io"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/message"
 )
@@ -98,15 +97,12 @@ func (r *Replica) Checksums(
 			return message.Sums{}, err
 		}
 		return k.last.Sums(r.ID, message.VerifyRoot), nil
-	default: // the directory: small, and without pages
-		var b bytes.Buffer
-		if _, err := s.WriteTo(&b); err != nil {
-			return message.Sums{}, message.Errorf(message.Internal, "cannot serialize the state of company %s: %v", r.ID, err)
-		}
-		sum := sha256.Sum256(b.Bytes())
+	case *directory.Snapshot: // small, and without pages
+		sum := s.Checksum()
 		text := hex.EncodeToString(sum[:])
 		return message.Sums{Company: r.ID, Index: at.index, Root: text, State: text}, nil
 	}
+	return message.Sums{}, message.Errorf(message.Internal, "the state of company %s has no checksums", r.ID)
 }
 
 // Hashed returns how many bytes the running call of Checksums has read.

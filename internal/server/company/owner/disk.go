@@ -387,7 +387,7 @@ func (s *diskGuard) syncAncestors() {
 
 // open starts Dragonboat. This happens in the caller's goroutine, so disk failures and panics can be returned as errors. format
 // is the cluster's data format. If open succeeds, it arms the guard.
-func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
+func (s *diskGuard) open(cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = message.Errorf(message.Internal, "Dragonboat panicked: %v", r)
@@ -404,7 +404,7 @@ func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.
 	}()
 
 	// Dragonboat gets paths that do not depend on the node's directory or host name (paths.go).
-	cfg.Expert.FS, cfg.NodeHostDir, err = s.virtualize(format, cfg.DeploymentID)
+	cfg.Expert.FS, cfg.NodeHostDir, err = s.virtualize(cfg.DeploymentID)
 	if err != nil {
 		return nil, err
 	}

@@ -31,6 +31,18 @@ func releaseEntryBuffer(entry []byte) {
 	}
 }
 
+// entryFormat returns the data format to record in an entry. That is the cluster's, unless the entry raises it. A program that lacks
+// the new format then stops at this entry (OWNER7), instead of refusing a raise that the other owners have applied.
+func (r *Replica) entryFormat(batch []request) int {
+	format := r.host.cfg.Format()
+	for _, q := range batch {
+		if q.m.Op == message.UPGRADE {
+			format = max(format, int(min(q.m.Value, message.LatestFormat)))
+		}
+	}
+	return format
+}
+
 // encodeEntry encodes requests as the command of a Raft entry with the header b. It omits the fields and flags that matter only
 // in transit. versionFloor is Directory.VersionFloor, an upper bound on the key versions of dropped tables.
 func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte, error) {
@@ -49,9 +61,6 @@ func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte
 		m.Path = nil
 		m.Flags &= message.PartOf | message.Exclusive | message.WriteBack | message.Receipt
 
-		if b.Format < message.CallerFormat { // an owner that runs an older program could not decode it
-			m.Caller = message.AnyCaller
-		}
 		switch m.Op {
 		case message.LEASE: // a lease on pages is granted by this leader, in its current term
 			m.Term = b.Term

@@ -60,39 +60,21 @@ func (r *Replica) WallClock() uint64 {
 }
 
 // stamp returns the time for an entry, or 0 if applying it cannot depend on the time. The time matters only to an entry that
-// changes keys, and only in two cases: a request may use a TTL, which is counted from that time, or some key is overdue, and a
-// request might meet it.
-func (r *Replica) stamp(l *leadership, batch []request) uint64 {
-	if slices.ContainsFunc(batch, request.isBatchOfChanges) {
-		return r.WallClock() // cheaper than looking for a TTL in every element
-	}
-	if !slices.ContainsFunc(batch, request.changesKeys) {
-		return 0
-	}
-
-	// Until it has applied the first entry of its term (l.begun), a new leader may not know all deadlines.
-	if !l.begun.Load() || slices.ContainsFunc(batch, request.mayUseExpiry) {
+// changes keys: a TTL is counted from it, and it decides whether a key that a request meets is overdue.
+func (r *Replica) stamp(batch []request) uint64 {
+	if slices.ContainsFunc(batch, request.changesKeys) {
 		return r.WallClock()
-	}
-	if next := r.machine.deadline.Load(); next != 0 {
-		if now := r.WallClock(); next <= now {
-			return now
-		}
 	}
 	return 0
 }
 
-// isBatchOfChanges reports whether the request is a BATCH of CHANGE operations. The Value of a BATCH is the kind of its
-// elements.
-func (q request) isBatchOfChanges() bool {
-	return q.m.Op == message.BATCH && q.m.Value == uint64(message.CHANGE)
-}
-
 // changesKeys reports whether the request may change keys, directly or as part of a transaction.
-func (q request) changesKeys() bool { return q.m.Op == message.CHANGE || q.m.Op == message.PREPARE }
-
-// mayUseExpiry reports whether the request has items from the data format that introduced expiry (6), or from a later one.
-func (q request) mayUseExpiry() bool { return q.m.NeedsFormat6() }
+func (q request) changesKeys() bool {
+	if q.m.Op == message.BATCH {
+		return q.m.Value == uint64(message.CHANGE) // the kind of its elements
+	}
+	return q.m.Op == message.CHANGE || q.m.Op == message.PREPARE
+}
 
 // noteDeadline publishes the earliest deadline, and wakes expiryLoop if it has become earlier. The caller holds c.mu.
 func (c *machine) noteDeadline() {

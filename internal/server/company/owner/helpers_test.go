@@ -50,7 +50,7 @@ type seqMachine struct {
 	seqs  []uint64
 }
 
-func (*seqMachine) RetryWindows() (replies, keys uint64, ok bool) { return 0, 0, false }
+func (*seqMachine) RetryWindows() (replies, keys uint64) { return 0, 0 }
 
 func (n *seqMachine) ApplyTo(a *company.Applied, index uint64, b *message.Batch) {
 	n.index = index

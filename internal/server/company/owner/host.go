@@ -67,8 +67,9 @@ type Config struct {
 	AwaitDisk func()           // a test hook that simulates a slow disk, as in node.Config; may be nil
 	DiskLow   func() bool      // reports that the disk has no space to keep logs for followers; may be nil
 	Latency   *latency.Monitor // adapts the timing to the network and the disks; may be nil
-	// Journal selects whether the logs share their syncs through a journal. It is ignored unless Files is nil.
-	Journal Journal
+	// HasJournal says that an earlier run had a journal (journal.go), so that a missing one means lost entries. There is no
+	// journal unless Files is nil.
+	HasJournal bool
 
 	// AlignTimers makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other
 	// timers do.
@@ -213,7 +214,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		return nil, message.Errorf(message.InvalidArgument,
 			"invalid cluster id %s: expected hexadecimal digits", message.Quote(cfg.Settings.Cluster))
 	}
-	h.nh, err = h.disk.open(cfg.Format(), h.nodeHostConfig(cluster, checked))
+	h.nh, err = h.disk.open(h.nodeHostConfig(cluster, checked))
 	if err != nil {
 		h.cancel()
 		return nil, err
@@ -244,7 +245,7 @@ func recoverFiles(cfg Config, disk *diskGuard) (tanlog.Report, error) {
 		return tanlog.Report{}, nil
 	}
 
-	if err := disk.replayJournal(cfg.Journal, cfg.Settings.Thresholds.JournalBytes); err != nil {
+	if err := disk.replayJournal(cfg.HasJournal, cfg.Settings.Thresholds.JournalBytes); err != nil {
 		return tanlog.Report{}, err
 	}
 	progress := func(bytes uint64) { disk.meter.Advance(catchup.Checking, 0, bytes) }

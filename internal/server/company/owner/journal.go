@@ -11,16 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// Journal selects whether the Raft logs of a node use a journal (package logfile). With a journal, one write and sync of that
-// file makes the new records of several logs durable. After a crash, some records may therefore exist only in the journal.
-type Journal uint8
-
-const (
-	NoJournal      Journal = iota // each log is synced separately, as versions without a journal expect
-	NewJournal                    // use a journal, which may not exist yet
-	RequireJournal                // a journal must exist: without it, acknowledged entries may be missing
-)
-
+// The Raft logs of a node share a journal (package logfile). One write and sync of that file makes the new records of several logs
+// durable. After a crash, some records may therefore exist only in the journal.
 const journalFile = "journal"
 
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
@@ -32,26 +24,21 @@ func isJournalRecord(record []byte) bool {
 }
 
 // replayJournal copies the records that only the journal has into the logs, and starts an empty journal. It must run before the
-// logs are checked.
-func (s *diskGuard) replayJournal(want Journal, maxBytes int) error {
+// logs are checked. required means that an earlier run has had a journal, without which acknowledged entries may be missing.
+func (s *diskGuard) replayJournal(required bool, maxBytes int) error {
 	path := filepath.Join(s.dir, journalFile)
 	_, err := os.Stat(path)
 	exists := !errors.Is(err, fs.ErrNotExist)
-	if exists || want == RequireJournal {
+	if exists || required {
 		if err := s.copyJournalToLogs(path); err != nil {
 			return err
 		}
-	} else if want == NoJournal { // there is no journal, and none is wanted
-		return nil
 	}
 
 	// Start an empty journal. Its records have the same framing as those of tan's logs.
 	j, err := logfile.NewJournal(path, tanlog.AppendRecord, tanlog.FillPattern(), maxBytes)
 	if err != nil {
 		return s.explain("create", path, err)
-	}
-	if want == NoJournal { // the old journal has been replayed and emptied, and is not used from now on
-		return j.Close()
 	}
 	s.journal = j
 	s.wrap() // rebuild the file system, so that it uses the journal

@@ -32,7 +32,7 @@ func TestTornJournalRecordIsNotDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, salvage = readJournal(dir, true)
-		return (&diskGuard{dir: dir}).replayJournal(NoJournal, 0), salvage
+		return (&diskGuard{dir: dir}).replayJournal(false, 0), salvage
 	}
 	for _, pieces := range []int{2, 194} { // after 194, the next record crosses the end of a block
 		synced := appendJournalRecord(nil, pieces)

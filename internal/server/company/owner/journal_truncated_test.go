@@ -14,14 +14,14 @@ func TestTruncatedJournalIsRefused(t *testing.T) {
 	slow.Skip(t)
 	t.Parallel()
 	dir := t.TempDir()
-	h, all, _ := openMany(t, dir, NewJournal)
+	h, all, _ := openMany(t, dir, false)
 	defer h.Close()
 	writeUntilSharedSync(t, h, all)
 	info, err := os.Stat(filepath.Join(dir, journalFile))
 	must(t, err)
 	for _, length := range []int64{0, 1, 40, 4096, info.Size() - 1} {
 		cfg := singleNodeConfig(copyAsIfKilled(t, dir))
-		cfg.Journal = RequireJournal
+		cfg.HasJournal = true
 		must(t, os.Truncate(filepath.Join(cfg.Dir, journalFile), length))
 		for start := range 2 {
 			h, err := Open(cfg)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dmalloc/internal/sys/wait"
-	"dmalloc/message"
 )
 
 // A leader lease must outlast two round trips to be of use. On a slow network, it therefore grows with the election timeout, and
@@ -33,7 +32,7 @@ const (
 func (h *Host) wantedLease(shard uint64) time.Duration {
 	id, _ := splitShard(shard)
 	r := h.Replica(id)
-	if r == nil || h.cfg.Format() < message.LongLeasesFormat { // older data formats allow only the configured duration
+	if r == nil {
 		return 0
 	}
 

@@ -30,9 +30,8 @@ type Machine interface {
 	Load(r io.Reader) (install func(), err error)
 	Index() uint64 // of the last applied entry
 	Bytes() uint64 // the approximate size of a snapshot
-	// RetryWindows returns for how many milliseconds the state has retained replies and idempotency keys. ok is false if that is
-	// unknown.
-	RetryWindows() (replies, keys uint64, ok bool)
+	// RetryWindows returns for how many milliseconds the state has retained replies and idempotency keys.
+	RetryWindows() (replies, keys uint64)
 }
 
 // Heap is the Machine of a heap company.

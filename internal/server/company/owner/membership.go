@@ -233,7 +233,7 @@ func (r *Replica) HasCapacity() bool {
 func (r *Replica) NeedsResize(to uint64) (needed bool) {
 	r.View(func(m Machine) {
 		if h, ok := m.(*Heap); ok {
-			needed = h.Company.ClampCapacity(to, r.host.cfg.Format()) != h.Company.Status().Capacity
+			needed = h.Company.ClampCapacity(to) != h.Company.Status().Capacity
 		}
 	})
 	return needed

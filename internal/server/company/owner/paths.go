@@ -19,9 +19,6 @@ import (
 const (
 	// virtualDir is the node's directory as Dragonboat sees it. It is stored in logs, so it must never change.
 	virtualDir = "/dmalloc"
-	// virtualFrom is the first cluster format that uses virtualDir. Older clusters keep storing real paths, which the
-	// programs that created them need after a downgrade.
-	virtualFrom = 6
 
 	raftDir        = "raft"          // Dragonboat's part of the node's directory
 	hostFlagFile   = "dragonboat.ds" // in raftDir; it records the host name
@@ -37,46 +34,40 @@ const (
 //	ROOT/raft/CURRENT-HOST/…                       DIR/raft/FIRST-HOST/…
 //	ANYTHING/DEPLOYMENT/snapshot-part-…            DIR/raft/FIRST-HOST/DEPLOYMENT/snapshot-part-…
 //
-// ROOT is normally virtualDir, and DIR is the node's real directory. FIRST-HOST is the host name at the node's first start, and
+// ROOT is virtualDir, and DIR is the node's real directory. FIRST-HOST is the host name at the node's first start, and
 // DEPLOYMENT is the cluster's ID.
 //
 // The last rule handles the snapshot paths that are stored in the log, which may name an earlier directory or host. Nothing on
 // disk is renamed or rewritten, so there is no migration that a crash could interrupt.
 type virtualFS struct {
 	vfs.FS
-	root, dir         string // ROOT, which Dragonboat sees, and the real DIR
+	dir               string // the real DIR
 	rootHost, dirHost string // the virtual ROOT/raft/CURRENT-HOST, and the real DIR/raft/FIRST-HOST
 	snapshots         string // "/DEPLOYMENT/snapshot-part-", which the path of every snapshot contains
 }
 
-// virtualize returns the file system that Dragonboat gets, and the path of its directory there. format is the cluster's data
-// format, and deployment is its ID.
-func (s *diskGuard) virtualize(format int, deployment uint64) (_ vfs.FS, nodeHostDir string, err error) {
+// virtualize returns the file system that Dragonboat gets, and the path of its directory there. deployment is the
+// cluster's ID.
+func (s *diskGuard) virtualize(deployment uint64) (_ vfs.FS, nodeHostDir string, err error) {
 	v := &virtualFS{
 		FS:        s.fs,
-		root:      virtualDir,
 		dir:       s.dir,
 		snapshots: fmt.Sprintf("/%020d/snapshot-part-", deployment),
-	}
-	if format < virtualFrom {
-		if v.root, err = filepath.Abs(s.dir); err != nil {
-			return nil, "", err
-		}
 	}
 
 	host, err := os.Hostname()
 	if err != nil {
 		return nil, "", fmt.Errorf("get the host name: %w", err)
 	}
-	v.rootHost = filepath.Join(v.root, raftDir, host)
+	v.rootHost = filepath.Join(virtualDir, raftDir, host)
 	if v.dirHost, err = s.hostDir(host); err != nil {
 		return nil, "", err
 	}
-	return v, filepath.Join(v.root, raftDir), nil
+	return v, filepath.Join(virtualDir, raftDir), nil
 }
 
 // hostDir finds the directory that holds the replicas; a new node names it after the host. There can be others without
-// replicas: older programs created one at each refused start under a new host name.
+// replicas: early releases created one at each refused start under a new host name.
 func (s *diskGuard) hostDir(host string) (string, error) {
 	dir := filepath.Join(s.dir, raftDir)
 	names, err := s.fs.List(dir)
@@ -120,7 +111,7 @@ func (v *virtualFS) real(path string) string {
 	if rest, ok := cutDir(path, v.rootHost); ok {
 		return v.dirHost + rest
 	}
-	if rest, ok := cutDir(path, v.root); ok {
+	if rest, ok := cutDir(path, virtualDir); ok {
 		return v.dir + rest
 	}
 	return path

@@ -1,7 +1,6 @@
 package owner
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,8 +50,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// A node sends its snapshot to a new replica wherever its directory is now. Format 5 stores real paths, as released
-// programs do.
+// A node sends its snapshot to a new replica wherever its directory is now.
 func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
 	changes := map[string]func(t *testing.T, dir string) string{
 		"unchanged": func(_ *testing.T, dir string) string { return dir },
@@ -71,29 +69,34 @@ func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
 			return dir
 		},
 	}
-	for _, formats := range [][2]int{{5, 5}, {5, 6}, {6, 6}} {
-		for name, change := range changes {
-			t.Run(fmt.Sprintf("format %d to %d, %s", formats[0], formats[1], name), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					net := newTestNetwork(t)
-					cfg := net.config(0, filepath.Join(memdir.New(t), "node"))
-					cfg.Settings.Version = formats[0]
-					want := map[int]string{5: cfg.Dir, 6: virtualDir}[formats[0]]
-					if stored := snapshotted(t, cfg); !strings.HasPrefix(stored, want+"/raft/") {
-						t.Errorf("the log stores the path %s, want one in %s", stored, want)
-					}
+	for name, change := range changes {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				net := newTestNetwork(t)
+				cfg := net.config(0, filepath.Join(memdir.New(t), "node"))
+				if stored := snapshotted(t, cfg); !strings.HasPrefix(stored, virtualDir+"/raft/") {
+					t.Errorf("the log stores the path %s, want one in %s", stored, virtualDir)
+				}
 
-					cfg.Dir, cfg.Settings.Version = change(t, cfg.Dir), formats[1]
-					leader := startOwner(t, cfg, founderAssignment(1))
-					commitAtLeader(t, []testOwner{leader}, 2, 0)
-					joiner := startOwner(t, net.config(1, memdir.New(t)), Assignment{Join: true})
-					members, err := leader.membership(testContext(t))
-					must(t, err)
-					must(t, leader.ChangeMembership(testContext(t), ring.Step{Kind: ring.Join, Node: 1, Replica: 2}, 1, members.ConfigChangeID))
-					waitUntil(t, "the new replica has caught up", func() bool { leader.keepActive(); return joiner.has(1) && joiner.has(2) })
-				})
+				cfg.Dir = change(t, cfg.Dir)
+				leader := startOwner(t, cfg, founderAssignment(1))
+				commitAtLeader(t, []testOwner{leader}, 2, 0)
+				joiner := startOwner(t, net.config(1, memdir.New(t)), Assignment{Join: true})
+				members, err := leader.membership(testContext(t))
+				must(t, err)
+				must(t, leader.ChangeMembership(testContext(t), ring.Step{Kind: ring.Join, Node: 1, Replica: 2}, 1, members.ConfigChangeID))
+				waitUntil(t, "the new replica has caught up", func() bool { leader.keepActive(); return joiner.has(1) && joiner.has(2) })
 			})
-		}
+		})
+	}
+}
+
+// Up to format 5, a log stores the real path of its snapshot, from wherever the node's directory was then.
+func TestStoredRealPathsLeadToThePresentDirectory(t *testing.T) {
+	const stored = "/former/place/raft/former-name/00000000000000000007/snapshot-part-1/snapshot-1-1"
+	v := &virtualFS{dir: "/now", dirHost: "/now/raft/first-name", snapshots: "/00000000000000000007/snapshot-part-"}
+	if got, want := v.real(stored), "/now/raft/first-name/00000000000000000007/snapshot-part-1/snapshot-1-1"; got != want {
+		t.Errorf("real(%s) = %s, want %s", stored, got, want)
 	}
 }
 

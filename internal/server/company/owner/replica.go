@@ -280,8 +280,8 @@ func (r *Replica) propose(batch []request) {
 		Term:    l.term,
 		Node:    r.host.cfg.Node,
 		Elapsed: r.elapsed(begin),
-		Format:  r.host.cfg.Format(),
-		Now:     r.stamp(l, batch),
+		Format:  r.entryFormat(batch),
+		Now:     r.stamp(batch),
 		Weight:  r.host.cfg.Weight(r.ID),
 	}
 	entry, err := encodeEntry(&b, batch, r.host.cfg.VersionFloor())
@@ -610,7 +610,7 @@ func (r *Replica) Status() message.ReplicaStatus {
 	r.View(func(m Machine) {
 		s.Earlier = new(r.machine.progress.earlier(time.Now())) // a replica that has not reached this index is lagging
 		if h, ok := m.(*Heap); ok {
-			c := h.Company.StatusIn(r.host.cfg.Format())
+			c := h.Company.Status()
 			s.Used = c.Used
 			s.Capacity = c.Capacity
 			s.Room = c.LargestFree

@@ -39,7 +39,6 @@ func diskUse(dir string) (bytes int64, logs int) {
 func startWithGap(t *testing.T, dir string, gap time.Duration, state Machine) (*Host, *Replica) {
 	t.Helper()
 	cfg := singleNodeConfig(dir)
-	cfg.Journal = NewJournal
 	h, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)

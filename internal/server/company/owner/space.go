@@ -40,10 +40,10 @@ func (r *Replica) Space() (message.Layout, error) {
 	return k.last, nil
 }
 
-// Map returns the blocks and free ranges of the company, in a cluster of the given format. It is never cached, so that a user
+// Map returns the blocks and free ranges of the company. It is never cached, so that a user
 // sees their own changes. The company keeps applying entries during the scan.
-func (r *Replica) Map(format int) (heapmap.Map, error) {
-	source, err := captureHeap(r, func(h *Heap) *company.MapSource { return h.MapSource(format) })
+func (r *Replica) Map() (heapmap.Map, error) {
+	source, err := captureHeap(r, func(h *Heap) *company.MapSource { return h.MapSource() })
 	if err != nil {
 		return heapmap.Map{}, err
 	}
