@@ -39,5 +39,4 @@ func expectFormat6Cluster(t *testing.T, l *live) {
 			t.Errorf("the pager of %s gets the options %s (error %v)", pages, batch.Options, err)
 		}
 	}
-
 }

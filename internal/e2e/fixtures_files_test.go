@@ -33,6 +33,7 @@ func TestReleasedSnapshotFiles(t *testing.T) {
 
 			l := start(t, "-n", "3", "--memory", "24MiB", "--restore", file)
 			x.expectSnapshot(t, l)
+			l.awaitAdoption()
 			l.must("verify")
 		})
 	}

@@ -132,7 +132,16 @@ func expectRaised(t *testing.T, l *live, dir string) {
 		keysMove := slices.ContainsFunc(d.Tables, func(x message.Table) bool { return x.Move != nil })
 		return !replicasMove && !keysMove && len(d.Registers.Next) == 0
 	})
+	l.awaitAdoption()
 	l.must("verify")
+}
+
+// awaitAdoption waits until the companies have stored all names. Format 5 stored them only in the directory, without a tag.
+func (l *live) awaitAdoption() {
+	l.t.Helper()
+	l.awaitDirectory("a tag for every name", func(d *message.Directory) bool {
+		return !slices.ContainsFunc(d.Names, func(n message.Name) bool { return n.Tag == 0 })
+	})
 }
 
 // useAsNew changes the stored data, and uses features that the first formats lack.
@@ -143,8 +152,7 @@ func (x storedCluster) useAsNew(t *testing.T, l *live) {
 		switch {
 		case a.Size >= large: // it may fill a company
 			l.must("f " + a.Address)
-		case a.Name != "" && a.Name == x.named:
-			// The company removes the name with the allocation. It knows a name of format 5 only if it has adopted it.
+		case a.Name != "" && a.Name == x.named: // the name must end with it
 			l.must("f " + a.Address)
 		case a.Size < message.PageSize && a.Name == "": // a prepared transaction may have locked it
 			l.must("w " + a.Address + " 1 x")
@@ -205,5 +213,6 @@ func (x storedCluster) restoreSnapshot(t *testing.T, l *live) {
 	l.must("snap restore " + x.snapshot + " --yes")
 	x.expectSnapshot(t, l)
 	expectMissing(t, l, "kv get today counter")
+	l.awaitAdoption()
 	l.must("verify")
 }

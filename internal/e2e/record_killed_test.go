@@ -13,13 +13,10 @@ import (
 	"dmalloc/message"
 )
 
-// A crash stores the data that it needs, reads everything back, and kills the cluster in the middle of some work.
-type crash func(r *recording)
-
 // crashes spreads the kinds of unfinished work over the formats that have them. Add a row for each release.
 var crashes = map[int]struct {
 	flags []string
-	crash crash
+	crash func(*recording) // stores the data that it needs, reads everything back, and kills the cluster
 }{
 	3: {crash: crashWhileIdle},
 	4: {crash: crashInMembershipChange, flags: []string{"--runs", "16"}},

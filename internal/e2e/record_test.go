@@ -23,6 +23,9 @@ import (
 //
 // Run it in the source of the release, because the Go client of this tree writes a part of the stopped cluster, and the offline copy.
 // The killed cluster needs only the program, so it can be recorded for any release.
+//
+// Before that, add a row to crashes, and extend storeGeneration. Afterward, add rows to stopped, releasedFiles,
+// TestReleasedOfflineCopies and TestSalvageReleasedFormats.
 func TestRecord(t *testing.T) {
 	if *releaseToRecord == "" {
 		t.Skip("-record names the program of a release")
