@@ -137,8 +137,8 @@ func TestAllAreListed(t *testing.T) {
 		"message MaxWeight", "message MaxPartItems", "message MaxPartBytes", // beyond the guaranteed size of a transaction
 		"message MaxNameBatch",   // a page of a listing
 		"message MaxElements",    // the client splits a larger batch
-		"message MaxItems",       // a limit only before format 8, which docs/reference/formats.md describes
-		"message MaxListedNames", // a limit only in format 5, which docs/reference/formats.md describes
+		"message MaxItems",       // one step of a long task, such as a move of keys
+		"message MaxListedNames", // the part of the index of names that clients cache
 		"client MaxLockList",     // a page of a listing
 		"client MaxTableList",    // a page of a listing, which says where the next one begins
 	}

@@ -61,7 +61,7 @@ func TestLinks(t *testing.T) {
 }
 
 // The index leads to every page of the manual. The guides and the reference name no tests, and leave data formats to
-// their reference page and to the steps for upgrading.
+// the changelog.
 func TestManualStructure(t *testing.T) {
 	t.Parallel()
 	index := string(read(t, "../../../docs/README.md"))
@@ -79,8 +79,8 @@ func TestManualStructure(t *testing.T) {
 			if found := testName.FindString(text); found != "" {
 				t.Errorf("docs/%s mentions %q; tests belong in docs/design", page, found)
 			}
-			if found := format.FindString(text); found != "" && page != "reference/formats.md" && page != "upgrading.md" {
-				t.Errorf("docs/%s mentions %q; data formats belong in docs/reference/formats.md", page, found)
+			if found := format.FindString(text); found != "" && page != "changelog.md" {
+				t.Errorf("docs/%s mentions %q; data formats belong in docs/changelog.md", page, found)
 			}
 		}
 	}
