@@ -93,7 +93,6 @@ func (h host) LostNodes() map[message.NodeID]bool       { return h.n.lostNodes()
 func (h host) Exited(id message.NodeID) bool            { return h.n.transport.Down(id) } // as reported by the launcher
 func (h host) SlowDisk(id message.NodeID) bool          { return h.n.latency.SlowDisk(id) }
 
-func (h host) Serving() bool                          { return h.n.open.Load() }
 func (h host) Stopping() bool                         { return h.n.stopping.Load() }
 func (h host) StartRecorded() bool                    { return h.n.startRecorded() }
 func (h host) RecordsStart(d *message.Directory) bool { return h.n.recordsStart(d) }

@@ -108,20 +108,6 @@ func (p *planner) cancelTrim() (Change, bool) {
 	return Change{}, false
 }
 
-// RegistersIgnoreSites reports whether the registers' replicas are placed without regard to zones and hosts, for the sake of
-// older clients.
-//
-// An older client does not know sites, so it may send a request to the wrong replicas. Normally a node forwards the request for
-// it. That is impossible in two kinds of cluster: a node cannot act for a client if registers are signed, and with `--acks all`
-// it cannot tell which requests need all replicas. There the registers are spread only once the operator has run `replicas` or
-// set a zone.
-func RegistersIgnoreSites(d *message.Directory) bool {
-	breaksOlderClients := d.Settings.Signed || d.Settings.Acks == "all"
-	unconfigured := d.Replicas == 0 && len(d.Registers.Sites) == 0 // `replicas` was never run, and sites are not in use yet
-	hasZone := func(n message.Node) bool { return n.Zone != "" }
-	return breaksOlderClients && unconfigured && !slices.ContainsFunc(d.Nodes, hasZone)
-}
-
 // WantedLayout returns the layout that the registers should have: the number of replicas, and the sites of the nodes by which
 // these are spread. It has sites only if they can affect the placement, because each change of the layout starts a move.
 func WantedLayout(d *message.Directory) message.RegisterLayout {
