@@ -1,4 +1,4 @@
-// This program is built against the client of each release. It runs one step for each line of its input, and prints the outcome.
+// This program is built against the client of the previous release. It runs one step for each line of its input, and prints the outcome.
 package main
 
 import (
@@ -12,7 +12,16 @@ import (
 	"dmalloc/client"
 )
 
-var steps = map[string]func(context.Context, *client.Heap) (any, error){"memory": memory}
+var steps = map[string]func(context.Context, *client.Heap) (any, error){
+	"memory":   memory,
+	"keys":     keys,
+	"list":     list,
+	"snapshot": snapshot,
+	"watch":    watch,
+	"load":     startLoad,
+	"progress": awaitProgress,
+	"judge":    judgeLoad,
+}
 
 func main() {
 	conn, err := client.Dial(context.Background(), os.Args[1])

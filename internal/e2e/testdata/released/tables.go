@@ -8,11 +8,6 @@ import (
 	"dmalloc/client"
 )
 
-// These steps need the release of format 5 or a later one.
-func init() {
-	steps["keys"], steps["list"], steps["snapshot"], steps["watch"] = keys, list, snapshot, watch
-}
-
 // keys writes and reads back 60 keys of the table t.
 func keys(ctx context.Context, h *client.Heap) (any, error) {
 	for i := range 60 {
