@@ -224,7 +224,9 @@ func TestNewOperationWaitsForItsFormat(t *testing.T) {
 
 	runAlone(t, "MASTER", func(t *testing.T) {
 		c := startRolling(t)
-		a, err := c.Heap().Forward(t.Context(), 0, message.New(message.MASTER))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		a, err := c.Heap().Forward(ctx, 0, message.New(message.MASTER))
 		if want := "MASTER needs data format 10"; err != nil || a.Status != message.Unsupported || !strings.Contains(a.Text, want) {
 			t.Errorf("during the upgrade, the request got %v (error %v), want unsupported with %q", a, err, want)
 		}
@@ -232,7 +234,7 @@ func TestNewOperationWaitsForItsFormat(t *testing.T) {
 		before := c.Nodes[0].CachedDirectory()
 		c.upgrade(0, 1, 2)
 		awaitLatestFormat(c.Cluster)
-		if a, err := c.Heap().Forward(t.Context(), 0, message.New(message.MASTER)); err != nil || a.Status != message.Done {
+		if a, err := c.Heap().Forward(ctx, 0, message.New(message.MASTER)); err != nil || a.Status != message.Done {
 			t.Errorf("after the upgrade, the request got %v (error %v), want success", a, err)
 		}
 

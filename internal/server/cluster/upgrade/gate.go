@@ -31,15 +31,22 @@ func (s *Service) Allows(m *message.Message, reply service.Reply) bool {
 			s.host.SetDirectory(d)
 		}
 
-		format := s.host.Directory().Format()
-		if format >= needed {
+		d := s.host.Directory()
+		if d.Format() >= needed {
 			return m.Answer(message.Unavailable, "the cluster has just been upgraded; nothing was changed; send the request again"), nil
 		}
-		return m.Answer(message.Unsupported, fmt.Sprintf(
+		return unsupported(m, d, fmt.Sprintf(
 			"%s needs data format %d, but the cluster still has format %d; nothing was changed; finish the rolling upgrade, or run `upgrade`",
-			m.Op, needed, format)), nil
+			m.Op, needed, d.Format())), nil
 	})
 	return false
+}
+
+// unsupported returns a refusal that holds for the whole cluster. Without an Index, a client would ask the other owners in turn.
+func unsupported(m *message.Message, d *message.Directory, text string) *message.Message {
+	a := m.Answer(message.Unsupported, text)
+	a.Index = d.Epoch
+	return a
 }
 
 // Premature returns a refusal if m must wait until the cluster has the previous format (UPGRADE1), and otherwise nil. The node also

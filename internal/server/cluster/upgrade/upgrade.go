@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -140,12 +139,7 @@ func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed 
 			return
 		}
 		s.host.Slow(m, decide, raiseTimeout, func(ctx context.Context) (*message.Message, error) {
-			verdict, err := s.judgeUpgrade(ctx, m)
-			if err != nil {
-				return nil, err
-			}
-			r.View(func(state owner.Machine) { verdict.Index = state.Index() }) // without it, Unsupported means "ask another node"
-			return verdict, nil
+			return s.judgeUpgrade(ctx, m)
 		})
 	})
 }
@@ -177,7 +171,7 @@ func (s *Service) judgeUpgrade(ctx context.Context, m *message.Message) (*messag
 	if more := len(blockers) - maxListed; more > 0 {
 		text += fmt.Sprintf(" (and %d more nodes)", more)
 	}
-	return m.Answer(message.Unsupported, fmt.Sprintf(
+	return unsupported(m, d, fmt.Sprintf(
 		"cannot upgrade to format %d: %s; nothing was changed; restart each of these nodes with the new version, or remove it with `node remove`",
 		format, text)), nil
 }
