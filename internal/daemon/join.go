@@ -63,12 +63,12 @@ func (s *standalone) join(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		var record *founding.Record // how the cluster was founded; nil if the peer does not say
-		prober := discovery.Prober{TLS: own.TLS(), Keys: s.keys()}
-		if report := prober.Probe(short, address).Report; report != nil {
-			record = report.Record
+		prober := discovery.Prober{TLS: own.TLS(), Guard: s.guard, Keys: s.keys()}
+		answer := prober.Probe(short, address) // the directory lacks how the cluster was founded
+		if answer.Report == nil || answer.Report.Record == nil {
+			return message.Errorf(message.Unavailable, "join the cluster at %s: the node did not describe its cluster (%s); try again", address, answer.Failure)
 		}
-		if err := s.admit(short, c, d, record); err != nil {
+		if err := s.admit(short, c, d, answer.Report.Record); err != nil {
 			return fmt.Errorf("join the cluster at %s: %w", address, err)
 		}
 		return nil
@@ -145,18 +145,9 @@ func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Direc
 	return s.me.save(s.Node.Dir)
 }
 
-// adopt copies the cluster's founding record and current settings into m. If record is nil, as it is when the peer runs an
-// older binary, adopt reconstructs it from d.
+// adopt copies the cluster's founding record and current settings into m.
 func (m *membership) adopt(d *message.Directory, record *founding.Record) {
-	if record != nil {
-		m.Record = *record
-	} else {
-		m.Record = founding.Record{Settings: d.Settings}
-		founders := d.Nodes[:min(d.Settings.Nodes, len(d.Nodes))] // they have the lowest IDs
-		for _, n := range founders {
-			m.Hosts = append(m.Hosts, n.Host)
-		}
-	}
+	m.Record = *record
 	m.follow(d)
 }
 

@@ -162,18 +162,16 @@ func enter(self Report, members []Answer) Step {
 		if a.Report.Cluster != via.Report.Cluster {
 			return conflict("the node at %s belongs to cluster %s, but the node at %s belongs to cluster %s; list the nodes of one cluster in --peers", via.Address, via.Report.Cluster, a.Address, a.Report.Cluster)
 		}
-		// Prefer a member that has a record, and among those one whose record lists the founders.
-		r, best := a.Report.Record, via.Report.Record
-		if r != nil && (best == nil || len(r.Founders) > len(best.Founders)) {
+		// Prefer a member whose record lists the founders.
+		if len(a.Report.Record.Founders) > len(via.Report.Record.Founders) {
 			via = a
 		}
 	}
 
-	if r := via.Report.Record; r != nil {
-		id := slices.IndexFunc(r.Founders, func(f Founder) bool { return f.Nonce == self.Nonce })
-		if id >= 0 && !hasRun(message.NodeID(id), members) { // FOUNDING3
-			return Step{Action: Adopt, Record: *r, ID: message.NodeID(id)}
-		}
+	r := via.Report.Record
+	id := slices.IndexFunc(r.Founders, func(f Founder) bool { return f.Nonce == self.Nonce })
+	if id >= 0 && !hasRun(message.NodeID(id), members) { // FOUNDING3
+		return Step{Action: Adopt, Record: *r, ID: message.NodeID(id)}
 	}
 	return Step{Action: Join, Via: via}
 }

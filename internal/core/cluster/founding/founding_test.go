@@ -48,7 +48,6 @@ func TestNext(t *testing.T) {
 		"two clusters":              {survey(member(0), empty(2), with(member(2), func(r *Report) { r.Cluster = "other" })), Wait, true, "belongs to cluster other"},
 		"interrupted":               {survey(member(0), empty(2), nil), Adopt, false, ""},
 		"an old copy":               {survey(member(0, message.Node{ID: 1, Boot: 1}), empty(2), nil), Join, false, ""},
-		"an older binary":           {survey(with(member(0), func(r *Report) { r.Record = nil }), empty(2), empty(3)), Join, false, ""},
 	} {
 		s := Next(*empty(2), peers[1], c.now)
 		if s.Action != c.action || s.Conflict != c.conflict || !strings.Contains(s.Why, c.says) || s.Action == Adopt && s.ID != 1 {

@@ -47,6 +47,9 @@ func (p Prober) Probe(ctx context.Context, address string) founding.Answer {
 	if err == nil {
 		err = json.Unmarshal(a.Data, &report)
 	}
+	if isMember := report.Cluster != ""; err == nil && isMember && report.Record == nil {
+		err = errors.New("the node does not say how its cluster was founded")
+	}
 	if err != nil {
 		return founding.Answer{Address: address, Failure: reason(err)}
 	}
