@@ -84,7 +84,7 @@
 //	Lead LeadAll ClearMaster SetReplicas Recover Failover TookOver
 //
 // The field Conn.Control starts and stops the nodes' processes and injects faults ([Control]). The methods of [ForNodes] serve
-// the cluster's own processes; programs need none of them. LeadFreely is deprecated.
+// the cluster's own processes; programs need none of them.
 //
 // # Time
 //

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/sys/wait"
@@ -260,7 +259,7 @@ func (f ForNodes) SetFreeSpace(c message.CompanyID, bytes uint64) { f.h.setFreeS
 // Raise gives the cluster the latest data format, and returns that format. It fails if a running member lacks it.
 func (f ForNodes) Raise(ctx context.Context) (format int, err error) {
 	m := message.New(message.UPGRADE)
-	m.Value = directory.Latest
+	m.Value = message.LatestFormat
 	a, err := rpc.Ask(ctx, caller(f), directoryCompany, m)
 	if err != nil {
 		return 0, err

@@ -12,7 +12,6 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/command/multistep"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company/evicted"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -54,7 +53,7 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 		return h.doNumbered(ctx, company, m)
 	}
 	if m.Op == message.BOOT || m.Op == message.ADMIT { // a node that starts or joins announces the newest format that it knows
-		m.Value = directory.Latest
+		m.Value = message.LatestFormat
 	}
 	if h.steps != nil { // h serves one attempt of commitOnce, which numbers its messages differently
 		return h.steps.do(ctx, h, company, m)

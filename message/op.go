@@ -110,7 +110,7 @@ const (
 
 	NAME    // directory: bind the name in Data (Name) to its address; Value 1 removes the name
 	UPGRADE // directory: raise the cluster format to Value
-	RAISE   // launcher: perform UPGRADE, and mark the files so that older programs refuse them
+	RAISE   // launcher: perform UPGRADE, and record the format in cluster.json
 
 	CHRONICLE // launcher: return the event log, which covers nodes, links and the announcements of drills
 	ANNOUNCE  // launcher: append the text in Data to the event log

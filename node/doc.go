@@ -11,7 +11,7 @@
 //	initial state  the data with which a founder starts after a restore or a recovery, until a Raft snapshot replaces it
 //	run            a series of blocks that a company has preallocated for one node, which allocates them by itself
 //	session        a number that identifies one process of a node, and grows with each start
-//	data format    the version of what the cluster logs and stores, which `upgrade` raises (docs/design/formats.md)
+//	data format    the version of what the cluster logs and stores, which rises by itself (docs/design/formats.md)
 //	generation     a counter of a company, which increases when a restore or a recovery replaces its state and its Raft group
 //	recorded start the directory's record of a node's current process (boot.go); services call a node with one "admitted"
 //	hold           the injected fault `raft hold`, under which a company's Raft makes progress only by the user's steps
@@ -46,7 +46,7 @@
 // first tries the shorter path of "A preallocated block" below.
 //
 //  1. Package transport reads the frame, decodes the message, and calls Node.receive (paths.go). That wraps the reply function for
-//     tracing, auditing, injected faults and older clients.
+//     tracing, auditing and injected faults.
 //  2. handleRemote (senders.go) checks that the sender's role may send the operation.
 //  3. Handle (handle.go) looks up the operation's handler, which is the chain allocate of requestPaths (paths.go).
 //  4. The only stage of that chain, CompleteName of package naming, passes the request on, because it asks for no name.
@@ -124,7 +124,7 @@
 //	HTTP                http.go, metrics.go
 //
 // The work of running the cluster is in services below internal/server: package placement moves replicas, package leadership moves
-// leaders, package upgrade guards the data format, package recovery admits recovered and restored companies, and package keeper
+// leaders, package upgrade raises the data format, package recovery admits recovered and restored companies, and package keeper
 // holds the registers.
 //
 // # Start and stop

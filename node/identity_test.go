@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -23,7 +22,7 @@ func TestIdentity(t *testing.T) {
 		}
 	}
 	other := config(2, "ab", 0)
-	other.Settings.Version = directory.Latest + 1
+	other.Settings.Version = message.LatestFormat + 1
 	for name, c := range map[string]struct {
 		cfg  Config
 		code message.Code

@@ -14,8 +14,7 @@ import (
 // Send sends a packet of the failure detector.
 func (h host) Send(to message.NodeID, packet []byte) error { return h.tell(message.GOSSIP, to, packet) }
 
-// sendReport sends a report of latencies to another node. It is sent as the data of a TEST (a ping), so that an older node
-// accepts it too.
+// sendReport sends a report of latencies to another node. It is sent as the data of a TEST (a ping).
 func (h host) sendReport(to message.NodeID, packet []byte) error {
 	return h.tell(message.TEST, to, packet)
 }

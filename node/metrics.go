@@ -7,7 +7,6 @@ import (
 	"github.com/VictoriaMetrics/metrics"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
@@ -32,10 +31,11 @@ func (n *Node) counters() []message.Counter {
 func (n *Node) writeMetrics(w io.Writer) {
 	n.stats.WritePrometheus(w)
 	for _, c := range n.counters() {
-		fmt.Fprintf(w, "dmalloc_%s_total %d\n", c.Name, c.Value)
-		if c.Name == "transport_connections_open" { // really a gauge; the _total name above is kept for existing dashboards
-			fmt.Fprintf(w, "dmalloc_%s %d\n", c.Name, c.Value)
+		suffix := "_total"
+		if c.Name == "transport_connections_open" { // a gauge, which STATS reports among the counters
+			suffix = ""
 		}
+		fmt.Fprintf(w, "dmalloc_%s%s %d\n", c.Name, suffix, c.Value)
 	}
 	for _, g := range n.registers.Replica().Gauges() {
 		fmt.Fprintf(w, "dmalloc_%s %d\n", g.Name, g.Value)
@@ -73,7 +73,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 	}
 
 	fmt.Fprintf(w, "dmalloc_boot %d\ndmalloc_build_info{version=%q} 1\n", s.Boot, s.Version)
-	fmt.Fprintf(w, "dmalloc_data_format %d\ndmalloc_data_format_supported %d\n", n.directory.Load().Format(), directory.Latest)
+	fmt.Fprintf(w, "dmalloc_data_format %d\ndmalloc_data_format_supported %d\n", n.directory.Load().Format(), message.LatestFormat)
 
 	for _, r := range s.Replicas {
 		writeReplicaMetrics(w, n.cfg.ID, r)

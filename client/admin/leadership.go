@@ -203,6 +203,3 @@ func (ac AdminClient) ClearMaster(ctx context.Context) error {
 	_, err := ac.backend.Decided(ctx) // so that the cached directory has the change
 	return err
 }
-
-// Deprecated: Use [AdminClient.ClearMaster].
-func (ac AdminClient) LeadFreely(ctx context.Context) error { return ac.ClearMaster(ctx) }

@@ -192,8 +192,8 @@ func (c *Client) query(ctx context.Context, m *message.Message, to any) error {
 	return nil
 }
 
-// Upgrade raises the cluster's format to the newest that its programs support, and returns that format. Older programs
-// cannot open the cluster afterwards. It works without a launcher.
+// Upgrade gives the cluster the latest data format without waiting for dead nodes, and returns that format. It fails if a running
+// node has the previous release, which cannot open the data afterward. It works without a launcher.
 func (c *Client) Upgrade(ctx context.Context) (format int, err error) {
 	err = c.query(ctx, message.New(message.RAISE), &format)
 	return format, err

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/registers/signed"
@@ -49,7 +48,7 @@ const (
 
 // DataVersion is the data format of a new cluster. It covers the files and also the rules for applying a Raft log, because
 // replicas that applied a log by different rules would diverge.
-const DataVersion = directory.Latest
+const DataVersion = message.LatestFormat
 
 // Config describes the cluster to start. A zero field takes its value from the data directory if the cluster exists, and
 // otherwise from the Default constants.

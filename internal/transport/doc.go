@@ -22,7 +22,7 @@
 //   - A stall is a period in which this process did not run, for example because it was stopped or its machine slept.
 //   - A timestamp is an int64 of monotonic nanoseconds since the Transport was created. 0 means never or, for a due time, at
 //     once.
-//   - The format is the version of the cluster's data format. Older programs are those that support only earlier formats.
+//   - The format is the version of the cluster's data format.
 //   - A name that begins with "planted" enables a deliberate bug for a test. It is a false constant in production (plant.go).
 //
 // # Frames

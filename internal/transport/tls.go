@@ -93,8 +93,8 @@ func (t *Transport) handleFailedTLS(nc net.Conn, first *firstBytes, err error) {
 	// crypto/tls sets Conn in this error if the peer's first bytes were not TLS at all.
 	var badRecord tls.RecordHeaderError
 	plaintext := errors.As(err, &badRecord) && badRecord.Conn != nil
-	// Compatibility: a shell whose hello was refused for lack of certificates tries the port again with the HTTP request
-	// shellLookup. It must get a refuse frame, because older shells would take an HTTP response for a sign of the wrong port.
+	// A shell whose hello was refused for lack of certificates tries the port again with the HTTP request
+	// shellLookup. It must get a refuse frame, because the shell would take an HTTP response for a sign of the wrong port.
 	isShellLookup := string(first.head[:len(shellLookup)]) == shellLookup
 	switch {
 	case !plaintext:
@@ -165,7 +165,7 @@ func (t *Transport) clientTLS(nc net.Conn, address string) (net.Conn, error) {
 		host = address
 	}
 	c.ServerName = host
-	c.NextProtos = []string{Protocol, "http/1.1"} // the HTTP port of an older node refuses a list that lacks http/1.1
+	c.NextProtos = []string{Protocol, "http/1.1"} // an HTTP server may refuse a list that lacks http/1.1
 
 	first := &firstBytes{Conn: &patientSocket{Conn: nc}} // lets the error say whether the peer uses TLS at all
 	s := tlsConn{tls.Client(first, c)}

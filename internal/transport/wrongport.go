@@ -17,7 +17,7 @@ import (
 const Protocol = "dmalloc"
 
 // shellLookup begins the HTTP request with which a shell tries a port after its hello was refused for lack of certificates.
-// handleFailedTLS must not give it an HTTP response: released shells would conclude that this is an HTTP port, and report that
+// handleFailedTLS must not give it an HTTP response: the shell would conclude that this is an HTTP port, and report that
 // instead of the missing certificates.
 const shellLookup = "GET /v1/nodes "
 

@@ -20,7 +20,7 @@ func replicasVerb() repl.Verb {
 		Does:           "change the number of replicas",
 		More: "Each company gets COUNT owners, and registers and snapshots follow. The replicas move in the background, " +
 			"and `status` is degraded until they have. More replicas leave less capacity, so the command fails if the " +
-			"data would not fit. Go programs that use signed registers need a current client afterward.",
+			"data would not fit.",
 		Examples: []string{"replicas 3"},
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -35,7 +34,7 @@ func (f fakeCaller) WithCommitPoint(p *CommitPoint) Caller {
 }
 
 func (fakeCaller) Directory() *message.Directory {
-	return &message.Directory{Settings: message.Settings{Version: directory.Latest}}
+	return &message.Directory{Settings: message.Settings{Version: message.LatestFormat}}
 }
 
 func (f fakeCaller) Commit(ctx context.Context, m *message.Message) error {

@@ -22,7 +22,7 @@
 //   - A mapping is an allocation that programs have mapped into their memory. Pages that they may hold are lent to them (a loan).
 //   - A prepared transaction has passed its checks here, and holds locks until its home decides whether it commits.
 //   - A table's slots can move to another company. The table's placement record, which is a key too, says where each slot is.
-//   - Format N is the cluster's data format, which `upgrade` raises. Each entry is applied by the rules of the format that it records,
+//   - Format N is the cluster's data format. Each entry is applied by the rules of the format that it records,
 //     so that a replay gives the same results. rules.go lists all the ways in which the formats differ.
 //
 // # Conventions

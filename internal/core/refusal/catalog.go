@@ -91,7 +91,7 @@ var catalog = [...][]rule{
 		reword("company %s cannot do %s through its log; it allocates, frees and writes",
 			"company %s does not support %s as a logged operation"),
 		reword("a transaction over several companies can allocate or free %s at once, not %s; do that by itself",
-			"a transaction that spans companies can allocate or free blocks of at most %s, not %s; run `upgrade`, or do this outside the transaction"),
+			"a transaction that spans companies can allocate or free blocks of at most %s, not %s; do this outside the transaction"),
 		reword("the allocation at %s cannot be freed in a transaction: it spans companies, or was handed out a moment ago; free it by itself",
 			"cannot free the allocation at %s in a transaction: it spans companies, or was just allocated from a preallocated run; free it outside the transaction"),
 		reword("the directory does not know %s",

@@ -341,7 +341,7 @@ var invalidArguments = []rule{
 	reword("a table has an id of %d bytes, not %s",
 		"invalid table ID %[2]s: expected %[1]d bytes in hexadecimal"),
 	reword("the type has %d bytes, and at most %d are possible",
-		"the type is %d bytes long, but the limit is %d; use fewer fields or shorter names, or run `upgrade` if the cluster has an older data format"),
+		"the type is %d bytes long, but the limit is %d; use fewer fields or shorter names"),
 	reword("%s is no kind of pager; it is %s",
 		"unknown pager %s: expected one of %s"),
 	reword(`the options of a pager are one JSON object with up to %d bytes, such as {"of":"cluster"}`,

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 
@@ -21,9 +20,8 @@ const HeapEnv = "DMALLOC_HEAP"
 // Heap is the shared heap of the ranks of a parallel program. It is freed once no program maps it, and this process has let go of it
 // by calling Release or by exiting.
 type Heap struct {
-	Value     string // for HeapEnv
-	Protected bool   // every node protects it from other programs
-	Release   func()
+	Value   string // for HeapEnv
+	Release func()
 }
 
 // NewHeap creates an empty arena in each company that can take one, through the mapd at path. flags is 0, Protected, or
@@ -58,7 +56,7 @@ func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
 	}
 	others.Wait()
 
-	heap := Heap{Value: describe(arenas), Protected: slices.Contains(first.Data, HasProtection)}
+	heap := Heap{Value: describe(arenas)}
 	if isSparse {
 		heap.Value = describe([]Message{sparse})
 	}

@@ -18,7 +18,6 @@ a_seconds_bucket{op="r",le="+Inf"} 2
 s_seconds{quantile="0.5"} 0.1
 a_seconds_sum{op="r"} 3
 dmalloc_boot 7
-dmalloc_transport_connections_open_total 3
 a_seconds_count{op="r"} 2
 s_seconds_sum 1
 s_seconds_count 5
@@ -36,9 +35,6 @@ b_total{x="2"} 2
 # HELP dmalloc_boot Number of times this node has started.
 # TYPE dmalloc_boot gauge
 dmalloc_boot 7
-# HELP dmalloc_transport_connections_open_total Deprecated: use dmalloc_transport_connections_open, which has the same value.
-# TYPE dmalloc_transport_connections_open_total untyped
-dmalloc_transport_connections_open_total 3
 # HELP go_gc_cpu_seconds_total Go runtime metric: gc cpu seconds.
 # TYPE go_gc_cpu_seconds_total counter
 go_gc_cpu_seconds_total 9

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/transport"
@@ -44,7 +43,7 @@ type stubHeap struct {
 }
 
 func newStubHeap() *stubHeap {
-	d := &message.Directory{Settings: message.Settings{Version: directory.Latest, Nodes: 1, Replicas: 1}, Nodes: []message.Node{{}},
+	d := &message.Directory{Settings: message.Settings{Version: message.LatestFormat, Nodes: 1, Replicas: 1}, Nodes: []message.Node{{}},
 		Companies: []message.Company{{Owners: []message.Owner{{}}}, {ID: 1, Owners: []message.Owner{{}}}},
 		Registers: message.Registers{Replicas: 1, Members: []message.Member{{}}}}
 	heap, err := client.New(client.Config{Carrier: refusing{}, Directory: d})

@@ -17,7 +17,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/control"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/snapshots/image"
 	core "dmalloc/internal/core/snapshots/past"
@@ -56,7 +55,7 @@ func New() *Cluster {
 	}
 
 	d := &f.Metadata
-	d.Settings = message.Settings{Version: directory.Latest, Nodes: 3, Replicas: 3, Memory: 1 << 30}
+	d.Settings = message.Settings{Version: message.LatestFormat, Nodes: 3, Replicas: 3, Memory: 1 << 30}
 	d.Registers.Replicas = 3
 	for i := range 3 {
 		d.Nodes = append(d.Nodes, message.Node{ID: message.NodeID(i)})

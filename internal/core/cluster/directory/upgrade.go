@@ -29,5 +29,5 @@ func CanRestore(d *message.Directory, r message.SnapshotRecord) error {
 	if r.Format > Latest {
 		return message.Errorf(message.Unsupported, "the snapshot has data format %d, but this version of dmalloc supports formats up to %d; use a newer version", r.Format, Latest)
 	}
-	return message.Errorf(message.Unsupported, "the snapshot has data format %d, but the cluster uses format %d; finish the rolling upgrade, and run `upgrade` to wait for the new format", r.Format, d.Format())
+	return message.Errorf(message.Unsupported, "the snapshot has data format %d, but the cluster uses format %d; finish the rolling upgrade, or run `upgrade`", r.Format, d.Format())
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // Claim decides as which node an empty data directory joins, after [Next] has returned [Join]. d is the cluster's
-// current directory, and record is nil if the cluster's nodes have none. self and address are this node's report and address, and
+// current directory. self and address are this node's report and address, and
 // now has the peers' answers.
 //
 // It returns the member that last had this node's address: that member has lost its disk, and returns as a new
@@ -15,7 +15,7 @@ import (
 // empty, it says why the node cannot decide yet.
 func Claim(self Report, address string, now Survey, record *Record, d *message.Directory) (id message.NodeID, wait string) {
 	addressOf := func(n message.Node) string {
-		if n.Address == "" && record != nil && int(n.ID) < len(record.Founders) { // it has never started
+		if n.Address == "" && int(n.ID) < len(record.Founders) { // it has never started
 			return record.Founders[n.ID].Address
 		}
 		return n.Address

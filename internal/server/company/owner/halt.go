@@ -3,7 +3,6 @@ package owner
 import (
 	"fmt"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -12,8 +11,8 @@ import (
 
 // knownFormat returns an error if a cluster format has rules that this program does not have.
 func knownFormat(format int) error {
-	if format > directory.Latest {
-		return fmt.Errorf("it has data format %d, but this dmalloc version supports formats up to %d", format, directory.Latest)
+	if format > message.LatestFormat {
+		return fmt.Errorf("it has data format %d, but this dmalloc version supports formats up to %d", format, message.LatestFormat)
 	}
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
@@ -25,12 +24,12 @@ func unreadableEntries(t *testing.T) map[string][]byte {
 		}
 		return b
 	}
-	unknownOp := entry(directory.Latest)
+	unknownOp := entry(message.LatestFormat)
 	unknownOp[bytes.LastIndex(unknownOp, []byte{message.Version, byte(message.FREE)})+1] = 255
 	return map[string][]byte{
-		"unsupported batch version":                       {200, 1, 2, 3},
-		"unknown operation 255":                           unknownOp,
-		fmt.Sprintf("data format %d", directory.Latest+1): entry(directory.Latest + 1),
+		"unsupported batch version":                           {200, 1, 2, 3},
+		"unknown operation 255":                               unknownOp,
+		fmt.Sprintf("data format %d", message.LatestFormat+1): entry(message.LatestFormat + 1),
 	}
 }
 

@@ -27,7 +27,7 @@ const (
 // rotatingLog adds log rotation to tan, Dragonboat's log engine. tan frees disk space only by deleting whole files, and fills
 // each file to 64 MiB, however small the state is. But it also starts a new file whenever it is opened. So each replica has a
 // tan instance of its own, which is closed and opened again when a snapshot is recorded. The files are then the same as after a
-// clean restart, so crash recovery and older binaries need nothing new.
+// clean restart, so crash recovery needs nothing new.
 //
 //	                 snapshot 1       snapshot 2
 //	000002.log  ▇▇▇▇▇▇▇▇▇▇┊                ┊           deleted after snapshot 2

@@ -5,7 +5,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/stall"
@@ -25,7 +24,7 @@ func (h packedHost) RejectLate(m *message.Message, since stall.Moment) *message.
 }
 
 func (packedHost) Directory() *message.Directory {
-	return &message.Directory{Settings: message.Settings{Packed: true, Version: directory.Latest}}
+	return &message.Directory{Settings: message.Settings{Packed: true, Version: message.LatestFormat}}
 }
 
 func TestBulkWritesKeepPaceWithAMove(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 type Heap interface {
 	Companies(ctx context.Context) ([]client.Company, error)
 	Elections(ctx context.Context) ([]message.Tenure, error)
-	// Lead transfers a company's leadership. LeadAll sets the master (preferred leader), and LeadFreely unsets it.
+	// Lead transfers a company's leadership. LeadAll sets the master (preferred leader), and ClearMaster unsets it.
 	Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error
 	LeadAll(ctx context.Context, node message.NodeID) (client.Mastery, error)
-	LeadFreely(ctx context.Context) error
+	ClearMaster(ctx context.Context) error
 	// Recover rebuilds a company that has lost its majority from the surviving replicas. Without yes, it fails with a description of the
 	// data that may be lost.
 	Recover(ctx context.Context, company message.CompanyID, yes bool) (client.Recovery, error)

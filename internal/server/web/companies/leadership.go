@@ -92,5 +92,5 @@ func setMaster(ctx context.Context, _ *web.Call, h Heap, node message.NodeID) (c
 }
 
 func dropMaster(ctx context.Context, _ *web.Call, h Heap) (web.None, error) {
-	return web.None{}, h.LeadFreely(ctx)
+	return web.None{}, h.ClearMaster(ctx)
 }

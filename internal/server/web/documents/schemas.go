@@ -11,12 +11,12 @@ import (
 )
 
 var documentStreamSchema = web.StreamSchema{Name: "DocumentEvent", Payloads: map[string]any{
-	client.DocumentWhole:   "DocumentContentEvent",
-	client.DocumentChanged: "DocumentChangesEvent",
-	client.DocumentCurrent: "DocumentCurrentEvent",
-	client.DocumentGone:    "DocumentGoneEvent",
-	client.DocumentFell:    "DocumentRollbackEvent",
-	client.DocumentState:   "WatchStateEvent",
+	client.DocumentWhole:      "DocumentContentEvent",
+	client.DocumentChanged:    "DocumentChangesEvent",
+	client.DocumentCurrent:    "DocumentCurrentEvent",
+	client.DocumentGone:       "DocumentGoneEvent",
+	client.DocumentRolledBack: "DocumentRollbackEvent",
+	client.DocumentState:      "WatchStateEvent",
 }}
 
 // documentSchemas describes the JSON of package document. A request may omit what the node generates, such as the ids of entries,

@@ -370,8 +370,8 @@ func sendEvent(c *web.Call, s *web.Stream, e *client.DocumentEvent, alone bool) 
 	}
 
 	var id []byte
-	// The id is the version of the copy that the client now has. After a removal or a rollback (DocumentFell), it has none.
-	resumable := e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentFell
+	// The id is the version of the copy that the client now has. After a removal or a rollback (DocumentRolledBack), it has none.
+	resumable := e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentRolledBack
 	if alone && resumable {
 		id = strconv.AppendUint(make([]byte, 0, 20), e.Rev, 10)
 	}

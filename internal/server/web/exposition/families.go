@@ -91,16 +91,13 @@ func kindOf(name, shown string) string {
 	switch {
 	case shown != "":
 		return shown
-	case slices.Contains(misnamed, name), slices.ContainsFunc(histogramSuffixes, hasSuffix):
+	case slices.ContainsFunc(histogramSuffixes, hasSuffix):
 		return "untyped"
 	case hasSuffix("_total"):
 		return "counter"
 	}
 	return "gauge"
 }
-
-// misnamed are gauges with the name of a counter.
-var misnamed = []string{"dmalloc_transport_connections_open_total"}
 
 // helpOf returns the help text of a metric. For runtime and process metrics, it derives the text from the name.
 func helpOf(name string) string {

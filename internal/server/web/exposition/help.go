@@ -129,12 +129,11 @@ var Help = map[string]string{
 	"dmalloc_snapshots":               "Heap snapshots stored in the cluster.",
 
 	// The transport between nodes and clients.
-	"dmalloc_transport_accept_errors_total":    "Errors while accepting connections.",
-	"dmalloc_transport_answers_dropped_total":  "Replies dropped because the caller had stopped waiting.",
-	"dmalloc_transport_bytes_in_total":         "Bytes received from nodes and clients.",
-	"dmalloc_transport_bytes_out_total":        "Bytes sent to nodes and clients.",
-	"dmalloc_transport_connections_open":       "Open connections to nodes and clients.",
-	"dmalloc_transport_connections_open_total": "Deprecated: use dmalloc_transport_connections_open, which has the same value.",
+	"dmalloc_transport_accept_errors_total":   "Errors while accepting connections.",
+	"dmalloc_transport_answers_dropped_total": "Replies dropped because the caller had stopped waiting.",
+	"dmalloc_transport_bytes_in_total":        "Bytes received from nodes and clients.",
+	"dmalloc_transport_bytes_out_total":       "Bytes sent to nodes and clients.",
+	"dmalloc_transport_connections_open":      "Open connections to nodes and clients.",
 
 	"dmalloc_transport_connections_closed_total":            "Connections closed.",
 	"dmalloc_transport_connections_opened_total":            "Connections opened, both inbound and outbound.",

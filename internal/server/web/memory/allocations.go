@@ -166,7 +166,7 @@ func decodeMalloc(d *web.Decoder) (in mallocRequest) {
 		var err error
 		in.Acks, err = message.ParseAcks(d.Text("acks"))
 		valid := d.Check(err)
-		if valid && in.Acks != message.AcksAsSet { // AcksAsSet is the default: the cluster's setting
+		if valid && in.Acks != message.AcksDefault { // AcksDefault is the default: the cluster's setting
 			arguments = append(arguments, in.Acks)
 		}
 	}

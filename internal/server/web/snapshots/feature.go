@@ -16,7 +16,7 @@ type Heap interface {
 	// SaveSnapshot writes a snapshot file. If since is not "", the file is incremental and requires that snapshot.
 	SaveSnapshot(ctx context.Context, w io.Writer, id, since string, progress func(string)) (client.SnapFile, error)
 	LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (client.SnapFile, error)
-	Snap(ctx context.Context, note string) (client.Snapped, error)
+	Snap(ctx context.Context, note string) (client.CreatedSnapshot, error)
 	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error) // in the order taken or loaded
 	// FindSnapshot returns the snapshot whose id has the prefix begin, or the most recent one for "last".
 	FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error)

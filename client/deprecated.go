@@ -1,7 +1,0 @@
-package client
-
-// Deprecated: Use [DocumentRolledBack].
-const DocumentFell = DocumentRolledBack
-
-// Deprecated: Use [CreatedSnapshot].
-type Snapped = CreatedSnapshot

@@ -1,4 +1,0 @@
-package message
-
-// Deprecated: Use [AcksDefault].
-const AcksAsSet = AcksDefault
