@@ -70,7 +70,6 @@ type Config struct {
 	// WriteBack reports whether the holder of an exclusive lease may cache writes.
 	WriteBack bool
 	Leases    Leasing // whether the clients take leases
-	Format    int     // the cluster's data format
 	AcksAll   bool    // a change waits for all owners, not only a majority
 	Relayed   bool    // some nodes reach each other only through others, so one failure may disconnect a majority
 	FullHeap  bool    // keep the heap full or nearly full during the faults

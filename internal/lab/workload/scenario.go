@@ -111,16 +111,12 @@ func (s *scenario) discard(format string, args ...any) {
 	s.exchange(newHTTP("DELETE "+format, args...))
 }
 
-// conditionsInKeySince is the first format in which the conditional headers are part of a keyed document request. A cluster that was
-// created in an older one keeps ignoring them, so that its stored outcomes stay valid.
-const conditionsInKeySince = 8
-
 // keyFor returns the idempotency key for a request. All distinct requests of a scenario get the same key, to check that the
 // cluster does not mistake one for a retry of another. The result "" makes the sender choose a new key. That is necessary for a
-// request that the scenario has sent before, which would count as a retry, and in a cluster that cannot tell all requests apart.
+// request that the scenario has sent before, which would count as a retry.
 func (s *scenario) keyFor(q httpRequest) string {
 	_, sentBefore := s.sent.LoadOrStore(fmt.Sprint(q.route, q.header, q.body), true)
-	if sentBefore || s.settings.Version < conditionsInKeySince {
+	if sentBefore {
 		return ""
 	}
 	return s.key
