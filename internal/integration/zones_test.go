@@ -19,6 +19,7 @@ func TestUpgradeRepairsPlacement(t *testing.T) {
 		ctx, conn := t.Context(), c.Dial(3)
 		directory := func() *message.Directory { return testcluster.Must[*message.Directory](t)(conn.Decided(ctx)) }
 		status := func() health.Report { return testcluster.Must[health.Report](t)(conn.Status(ctx)) }
+		c.AwaitFormat(message.LatestFormat)
 		time.Sleep(15 * time.Second)
 		before := directory().Epoch
 		time.Sleep(6 * time.Second)

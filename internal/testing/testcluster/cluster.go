@@ -32,9 +32,6 @@ const timeout = time.Minute
 // replacement of dead nodes.
 type Option = func(*message.Settings)
 
-// Format creates the cluster with the given format.
-func Format(format int) Option { return func(s *message.Settings) { s.Version = format } }
-
 // Companies sets the number of companies.
 func Companies(n int) Option { return func(s *message.Settings) { s.Companies = n } }
 
@@ -63,6 +60,9 @@ type Config struct {
 	// TCP runs the cluster on loopback and on the real clock, outside a bubble. It is for tests that connect another process, and
 	// is implied in a benchmark.
 	TCP bool
+	// Supports is the newest data format that the nodes claim to support; 0 means the latest. With message.PreviousFormat they
+	// imitate the previous release, and hold a cluster that was created in that format or an older one: see Format.
+	Supports int
 	// Node changes the configuration of a node before each start. It may be nil.
 	Node func(*node.Config)
 }
@@ -75,6 +75,7 @@ type Cluster struct {
 	Network  *memnet.Network               // nil over TCP
 	Clients  *memnet.Host                  // where the test's clients run; nil over TCP
 	Memory   uint64                        // the --memory of the nodes that start from now on; 0 keeps their last one
+	Supports int                           // Config.Supports, for the nodes that start from now on
 	LowDisks sync.Map                      // has the IDs of the nodes whose disks are nearly full
 
 	cfg      Config
@@ -134,6 +135,7 @@ func create(t testing.TB, cfg Config) *Cluster {
 	c := &Cluster{
 		T:        t,
 		Settings: s,
+		Supports: cfg.Supports,
 		Nodes:    map[message.NodeID]*node.Node{},
 		cfg:      cfg,
 		machines: map[message.NodeID]*machine{},
@@ -204,6 +206,7 @@ func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 		Peers:       c.Peers(),
 		Debug:       c.cfg.HTTP, // serves profiles over HTTP
 		Memory:      c.Memory,
+		Supports:    c.Supports,
 		Incarnation: c.wipes[id],
 		Join:        c.wipes[id] > 0, // a node with a new disk joins the existing cluster instead of founding one
 	}
