@@ -222,15 +222,19 @@ func backUp(r *run) {
 	base := oneOf(r.dice, r.snapshots...)
 	r.pass(r.between(0, time.Second))
 	last := r.snapshot()
-	files := [][]byte{r.save(base.id, ""), r.save(last.id, base.id)}
+	r.replaceCluster(last, r.save(base.id, ""), r.save(last.id, base.id))
+	r.snapshots = append(r.snapshots, base)
+}
 
+// replaceCluster loses the whole cluster, and continues in a new one from a backup of the snapshot s, which is the last of files.
+func (r *run) replaceCluster(s snapshot, files ...[]byte) {
 	r.checkCluster() // the final checks, because this cluster is about to be replaced
-	endRestore := r.load.Restore(last.saved)
+	endRestore := r.load.Restore(s.saved)
 	defer endRestore()
 	r.fault("all nodes are lost")
 	r.Kill(r.running()...)
 	r.moveToNewCluster(files...)
-	r.snapshots = append(r.snapshots, base, last)
+	r.snapshots = append(r.snapshots, s)
 }
 
 // save returns a snapshot as a file, which is incremental unless since is empty.
@@ -249,7 +253,8 @@ func (r *run) moveToNewCluster(files ...[]byte) {
 	if r.cfg.Operation.drawn && !r.Settings.Signed { // the workloads rely on the settings, but not on the size
 		r.world.nodes = oneOf(r.dice, r.world.nodes, 3)
 	}
-	r.use(r.world.start(r.T, r.Network))
+	r.world.supports = r.Supports // the new nodes run the same release as the old ones
+	r.use(r.world.start(r.T, r.Network, testcluster.Format(r.supportedFormat())))
 	r.note("start a new cluster: %s", message.JSON(r.Settings))
 
 	allowSnapshots := r.withoutSnapshots()

@@ -12,7 +12,8 @@
 // # Terms
 //
 //   - A cell is one pair of a workload and an operation. Package workload uses the same word for the objects that it checks.
-//   - A world is the configuration of a run: the cluster's size and settings, and the speed of its network and disks.
+//   - A world is the configuration of a run: the cluster's size and settings, and the speed of its network and disks. Some
+//     clusters are created in an old data format, and some have nodes that imitate the previous release (upgrade.go).
 //   - A fixed cell is a run of one operation, in the standard world for that operation. A sequence is a run with a different
 //     operation in each round, in a world that is drawn from its seed (world.go, thresholds.go, sequence.go). The code tests
 //     Operation.drawn to tell them apart: it is true in a sequence.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -19,11 +18,12 @@ type Operation struct {
 	drawn   bool       // it is a Sequence, whose world is drawn from the seed
 
 	// These describe its world when it runs alone, as a fixed cell.
-	options []testcluster.Option
-	packed  bool // the cluster fills its companies one after another
-	small   bool // the cluster has three nodes
-	zoned   bool // the cluster has six nodes in three zones
-	resizes bool // half of the seeds use --learn, so that adding or removing a node changes the size of every quorum
+	options  []testcluster.Option
+	previous bool // the nodes run the previous release; this also holds for a world that is drawn for the operation
+	packed   bool // the cluster fills its companies one after another
+	small    bool // the cluster has three nodes
+	zoned    bool // the cluster has six nodes in three zones
+	resizes  bool // half of the seeds use --learn, so that adding or removing a node changes the size of every quorum
 
 	// These say how a sequence may use it.
 	family   family                        // a sequence prefers operations of one family; without one, no sequence uses it
@@ -60,7 +60,6 @@ func commonOperations() []Operation {
 	clock := func(name string, most time.Duration) Operation {
 		return Operation{Name: name, perform: clockSteps(most), family: outages}
 	}
-	format := func(n int) []testcluster.Option { return []testcluster.Option{testcluster.Format(n)} }
 
 	return []Operation{
 		fault("kill", kill),
@@ -95,7 +94,8 @@ func commonOperations() []Operation {
 		{Name: "recover registers", perform: outage(recoverRegisters), nodes: 5, family: members, fits: recoverable},
 		{Name: "salvage", perform: outage(salvage), family: backups},
 		{Name: "salvage from stale nodes", perform: outage(salvageStale), nodes: 3, family: backups, fits: recoverable},
-		{Name: "upgrade", perform: upgrade, options: format(message.PreviousFormat), family: members, fits: outdated},
+		{Name: "upgrade", perform: upgrade, previous: true, family: members, fits: canUpgrade},
+		{Name: "restore across an upgrade", perform: restoreAcrossUpgrade, previous: true, family: backups, fits: canUpgrade},
 		{Name: "full heap", perform: fullHeap, family: resources},
 		{Name: "nearly full disk", perform: nearlyFullDisk, family: resources},
 		{Name: "change of memory", perform: changeMemory, family: resources},
@@ -113,6 +113,8 @@ func commonOperations() []Operation {
 
 // rareOperations lists those that CI runs once, because they are expensive or vary a common one.
 func rareOperations() []Operation {
+	createdIn := func(format int) []testcluster.Option { return []testcluster.Option{testcluster.Format(format)} }
+
 	return []Operation{
 		{Name: "storm", perform: outage(storm), nodes: 3, family: outages, overlaps: true},
 		{Name: "restores", perform: restore, family: backups, overlaps: true},
@@ -174,6 +176,9 @@ func rareOperations() []Operation {
 		{Name: "slow client", perform: slowClient, family: resources},
 		{Name: "idle", perform: idle, family: resources},
 		{Name: "abandoned upload", perform: abandonUpload, family: resources},
+		{Name: "backup across an upgrade", perform: backUpAcrossUpgrade, previous: true, family: backups, fits: canUpgrade},
+		{Name: "upgrade of a cluster created in format 5", perform: upgrade, previous: true, options: createdIn(5)},
+		{Name: "node add and remove in a cluster created in format 7", perform: addAndRemove, options: createdIn(7)},
 		{Name: "crash before replying", perform: outage(crashBeforeReplying), family: outages},
 	}
 }
@@ -187,8 +192,6 @@ func (op Operation) suits(d *message.Directory, running int) bool {
 func (op Operation) possibleIn(d *message.Directory, running int) bool {
 	return running >= op.nodes && (op.fits == nil || op.fits(d))
 }
-
-func outdated(d *message.Directory) bool { return d.Format() < message.LatestFormat }
 
 func replicated(d *message.Directory) bool { return d.Settings.Replicas >= 3 }
 
@@ -275,19 +278,14 @@ func (r *run) stopGracefully(id message.NodeID) {
 
 func rollingRestart(r *run) {
 	for _, id := range r.running() {
-		r.stopGracefully(id)
-		r.pass(r.between(0, 300*time.Millisecond))
-		r.restart(id)
-		r.awaitHealth()
+		r.restartGracefully(id)
 	}
 }
 
-// upgrade restarts all nodes and raises the data format. Only the first round of a run changes the format. In later ones, the
-// cluster has data of both formats.
-func upgrade(r *run) {
-	rollingRestart(r)
-	r.command("upgrade", func(ctx context.Context, c *client.Conn) error {
-		_, err := c.Control.Upgrade(ctx)
-		return err
-	})
+// restartGracefully stops a node as SIGTERM does, starts it again, and waits until the cluster is healthy.
+func (r *run) restartGracefully(id message.NodeID) {
+	r.stopGracefully(id)
+	r.pass(r.between(0, 300*time.Millisecond))
+	r.restart(id)
+	r.awaitHealth()
 }

@@ -144,6 +144,7 @@ func (r *run) use(c *testcluster.Cluster) {
 
 // script performs the run. It has a goroutine of its own, so that await can end it with runtime.Goexit if the cluster is stuck.
 func (r *run) script() {
+	r.awaitFormat()
 	r.storeArchive()
 	r.load = r.startLoad(
 		func() *testcluster.Cluster { return r.Cluster },
@@ -171,6 +172,7 @@ func (r *run) script() {
 	// Heal the cluster, and make the final checks.
 	r.pass(2 * time.Second)
 	r.endFaults()
+	r.awaitFormat()
 	r.checkHealthy()
 	r.checkSnapshots()
 	r.reports = append(r.reports, r.load.Finish(r.ctx, idle))

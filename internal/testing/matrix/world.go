@@ -26,10 +26,11 @@ const (
 
 // world is what stays the same during a run.
 type world struct {
-	nodes   int
-	options []testcluster.Option
-	sites        // the hosts and zones of the nodes
-	spill   bool // the nodes run with --spill
+	nodes    int
+	options  []testcluster.Option
+	sites         // the hosts and zones of the nodes
+	spill    bool // the nodes run with --spill
+	supports int  // the newest format that the first nodes support; 0 means the latest
 
 	bandwidth int             // bytes a second of each connection; 0 means no limit
 	distances []time.Duration // the hosts take these in turn, and the latency between two hosts grows by the sum of theirs
@@ -50,9 +51,10 @@ type world struct {
 
 func (w world) String() string {
 	return fmt.Sprintf(
-		"sites %+v, spill %t, bandwidth %d, distances %v, jitter %v, slow clients %t, sync time %v, "+
+		"sites %+v, spill %t, supports %d, bandwidth %d, distances %v, jitter %v, slow clients %t, sync time %v, "+
 			"archive of %d bytes, fill %d%%, rate %d, workloads %q",
-		w.sites, w.spill, w.bandwidth, w.distances, w.jitter, w.slowClients, w.syncTime, w.archive, w.fill, w.rate, w.workloads)
+		w.sites, w.spill, w.supports, w.bandwidth, w.distances, w.jitter, w.slowClients, w.syncTime,
+		w.archive, w.fill, w.rate, w.workloads)
 }
 
 // fixedWorld returns the world of an operation's fixed cells, which has default settings and a fast network.
@@ -63,7 +65,12 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 		rate:    usualRate,
 		archive: 1 << 10,
 	}
-	w.options = append([]testcluster.Option{testcluster.Companies(3)}, op.options...)
+	w.options = []testcluster.Option{testcluster.Companies(3)}
+	if op.previous {
+		w.supports = message.PreviousFormat
+		w.options = append(w.options, testcluster.Format(message.PreviousFormat))
+	}
+	w.options = append(w.options, op.options...)
 	if op.packed { // the nodes share a host, so companies with different owners are packed too
 		w.options = append(w.options, testcluster.Packed)
 	}
@@ -133,7 +140,15 @@ func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 		// large cluster only rarely. ring.Plan returns the cluster's first directory.
 		w.options[0](&s)
 		affordable := s.Nodes+s.Replicas*s.Companies <= 14 || dice.IntN(6) == 0
-		if affordable && w.madeFor.suits(ring.Plan(s, nil), w.nodes) {
+		first := ring.Plan(s, nil)
+
+		// Only a cluster that was not created in the latest format can have nodes of the previous release.
+		w.supports = 0
+		if s.Version < message.LatestFormat && (w.madeFor.previous || dice.IntN(2) == 0) {
+			w.supports = message.PreviousFormat
+		}
+		first.Raised = cmp.Or(w.supports, message.LatestFormat) // as it will be when the operations begin
+		if affordable && w.madeFor.suits(first, w.nodes) {
 			return s
 		}
 	}
@@ -143,8 +158,8 @@ func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 func drawSettings(seed uint64) testcluster.Option {
 	return func(s *message.Settings) {
 		dice := rand.New(rand.NewPCG(seed, 0))
-		formats := append(slices.Repeat([]int{message.LatestFormat}, 4), message.PreviousFormat) // an older format in one of five clusters
-		s.Version = oneOf(dice, formats...)
+		formats := append(slices.Repeat([]int{message.LatestFormat}, 14), message.PreviousFormat, message.PreviousFormat, 8, 7, 6, 5)
+		s.Version = oneOf(dice, formats...) // the format in which the cluster is created
 		s.Replicas = min(s.Nodes, oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 5))
 		s.RegisterReplicas = min(s.Nodes, oneOf(dice, 3, 3, 5))
 		s.Companies = oneOf(dice, 1, 2, 2, 3, 3, 3, 4, 6)
@@ -198,11 +213,12 @@ func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.
 		cfg.AwaitDisk = func() { w.awaitDisk(cfg.ID) }
 	}
 	return testcluster.Start(t, testcluster.Config{
-		Nodes:   w.nodes,
-		HTTP:    true,
-		Options: slices.Concat(w.options, more, []testcluster.Option{w.found}), // found sets the zones of the first nodes
-		Network: network,
-		Node:    configure,
+		Nodes:    w.nodes,
+		HTTP:     true,
+		Supports: w.supports,
+		Options:  slices.Concat(w.options, more, []testcluster.Option{w.found}), // found sets the zones of the first nodes
+		Network:  network,
+		Node:     configure,
 	})
 }
 
