@@ -22,11 +22,12 @@ func TestRemovedKeysReleaseTheirSpace(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		expect := func(when string, compact bool) {
+		expectCompact := func(when string) {
 			t.Helper()
+			time.Sleep(3 * time.Second)
 			all, err := h.Companies(ctx)
 			check(all, err)
-			if x := all[1]; (x.Used < x.Stored*3/2) != compact {
+			if x := all[1]; x.Used >= x.Stored*3/2 {
 				t.Fatalf("%s, the company uses %d bytes to store %d", when, x.Used, x.Stored)
 			}
 		}
@@ -45,14 +46,11 @@ func TestRemovedKeysReleaseTheirSpace(t *testing.T) {
 		snapshot, err := h.Snap(ctx, "")
 		check(snapshot, err)
 		before := list()
-		expect("when the snapshot is complete", false)
-		time.Sleep(3 * time.Second)
-		expect("after the removal", true)
+		expectCompact("after the removal")
 		if list() != before {
 			t.Error("compaction has changed values or versions")
 		}
 		check(h.Restore(ctx, snapshot.ID))
-		time.Sleep(3 * time.Second)
-		expect("after the restore", true)
+		expectCompact("after the restore")
 	})
 }

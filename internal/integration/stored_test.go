@@ -1,10 +1,12 @@
 package integration_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/testing/testcluster"
@@ -149,7 +151,8 @@ func TestKeyedRetryOfAPutAcrossTheRaise(t *testing.T) {
 		makeTable(ctx, t, h, "t")
 
 		for i := range 8 { // a key may land in its old company again, which would recognize the retry
-			w := c.Send(0, fmt.Sprintf("PUT /v1/tables/t/%d 1", i), fmt.Sprint("Idempotency-Key: put", i), basisHeader+": none")
+			headers := []string{fmt.Sprint("Idempotency-Key: put", i), "Idempotency-Age: 60", basisHeader + ": none"}
+			w := c.Send(0, fmt.Sprintf("PUT /v1/tables/t/%d 1", i), headers...)
 			if w.Code != http.StatusOK {
 				t.Errorf("the retry of put %d returned %s, want its first success", i, fixture.Outcome(w))
 			}
@@ -157,5 +160,34 @@ func TestKeyedRetryOfAPutAcrossTheRaise(t *testing.T) {
 		if keys := ok(tableStore(h.Heap, "t").list(ctx))(t); len(keys) > 0 {
 			t.Errorf("the retries have put %v into the new table, want nothing", keys)
 		}
+	})
+}
+
+// Keys that format 7 has removed give their space back after the raise and after a restore, and the remaining keys do not change.
+func TestGapsOfFormat7AreCompacted(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, h := t.Context(), openStored(t, "gaps-7").Dial(0)
+		expectCompact := func(when string) {
+			t.Helper()
+			time.Sleep(3 * time.Second)
+			if x := ok(h.Companies(ctx))(t)[1]; x.Used >= x.Stored*3/2 {
+				t.Fatalf("%s, the company uses %d bytes to store %d", when, x.Used, x.Stored)
+			}
+		}
+		list := func(ctx context.Context) string {
+			rows, _, err := h.TableList(ctx, "sessions", "", 100)
+			if err != nil || len(rows) != 60 {
+				t.Fatalf("TableList = %d rows, %v, want 60 rows", len(rows), err)
+			}
+			return string(message.JSON(rows))
+		}
+
+		expectCompact("after the raise")
+		snapshot := ok(h.Decided(ctx))(t).Snapshots[0].ID
+		if list(ctx) != list(client.WithPast(ctx, ok(h.Past(ctx, snapshot))(t))) {
+			t.Error("compaction has changed values or versions")
+		}
+		ok(h.Restore(ctx, snapshot))(t)
+		expectCompact("after the restore")
 	})
 }

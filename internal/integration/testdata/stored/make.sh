@@ -85,3 +85,16 @@ for i in {0..7}; do
 	keyed "put$i" PUT "/v1/tables/t/$i" 1
 done
 keep keyed-8
+
+# Gaps between values, which format 7 never closed, and a snapshot that has them too. One key in ten remains.
+start 7 gaps-7
+shell 7 'kv table sessions text text'
+for first in {0..590..10}; do
+	puts=$(printf 'kv put sessions kept/%d "%01000d"' "$first" "$first")
+	for i in $(seq $((first + 1)) $((first + 9))); do
+		puts+=$(printf '; kv put sessions removed/%d "%01000d"' "$i" "$i")
+	done
+	shell 7 "$puts"
+done
+shell 7 'kv rm sessions --prefix removed/ --yes; snap'
+keep gaps-7
