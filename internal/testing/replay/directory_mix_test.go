@@ -58,7 +58,7 @@ func (x *directoryMix) addEntries(n int) {
 		}
 
 		m := keyed(len(x.sent)+1, pick(x.dice, kinds...)())
-		if x.format >= attemptsSince && x.percent(20) {
+		if x.format >= attemptsSince && x.percent(20) && !x.refusalNamesRelease(m.Op) {
 			m = attempt(len(x.sent)+1, pick[uint32](x.dice, 0, 20*60_000), m)
 		}
 		x.sent = append(x.sent, m)
@@ -67,6 +67,13 @@ func (x *directoryMix) addEntries(n int) {
 			x.checksum()
 		}
 	}
+}
+
+// refusalNamesRelease reports whether op, sent with an Attempt, would store a refusal that names the newest format of the release. The
+// log does not say which release wrote it, so no replay can produce that text. The story retryBeforeUpgrade covers the refusal.
+func (x *directoryMix) refusalNamesRelease(op message.Op) bool {
+	const needsSince = 8
+	return x.format < needsSince && (op == message.NEEDS || op == message.REPLICAS)
 }
 
 func (x *directoryMix) zone() string { return pick(x.dice, "east", "west", "north") }

@@ -20,6 +20,7 @@ var directoryStories = []story{
 	{name: "directory-retries", play: retryInDirectory},
 	{name: "older-clients", play: snapshotWithOlderClient, since: 6},
 	{name: "many-names", play: exceedListedNames, since: 5, large: true},
+	{name: "too-early", play: retryBeforeUpgrade, since: 9, until: 9},
 	{name: "unknown-format", play: upgradeTooFar, since: 5, until: 5},
 	{name: "window", play: fillWindow, since: 6, large: true},
 }
@@ -301,6 +302,17 @@ func snapshotWithOlderClient(s *script) {
 	d := s.current()
 	s.send(beginMove(d, d.Table("moving")))
 	s.send(older)
+}
+
+// retryBeforeUpgrade sends operations of format 8 to a cluster of format 7. A node checks only the format of the Attempt if a request
+// has one, so these reach the log, and the directory refuses them.
+func retryBeforeUpgrade(s *script) {
+	s.format = attemptsSince
+	s.beginDirectory(smallCluster())
+	needs := message.JSON(map[message.CompanyID]uint64{1: 12 * mib})
+	s.entry(attempt(1, 100, message.Message{Op: message.NEEDS, Data: needs}))
+	s.entry(attempt(2, 100, message.Message{Op: message.REPLICAS, Value: 2, Size: 3, Data: needs}))
+	s.entry(attempt(3, 100, message.Message{Op: message.REGUSE}))
 }
 
 // upgradeTooFar asks for a format that no release has. A leader of format 5 logs such a request without asking the nodes.

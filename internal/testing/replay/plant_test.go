@@ -20,8 +20,6 @@ var unreachable = map[string]string{
 	"company.wholeReports":       "it affects no state, only the reply to a waiting client, and no client waits for an old entry",
 	"directory.registerRecovery": refusedByNodes,
 	"directory.resources":        refusedByNodes,
-	"directory.needs":            refusedByNodes,
-	"directory.registerUse":      refusedByNodes,
 	"directory.packedTables":     "only a cluster that was created in format 7 or later has Settings.Packed",
 }
 
