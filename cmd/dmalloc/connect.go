@@ -87,7 +87,7 @@ func connectOne(ctx context.Context, address string, opts client.Options) (c *cl
 
 	address = withDefaultPort(address)
 	c, dialErr := client.DialWith(ctx, address, opts)
-	if dialErr == nil || needsToken(dialErr) { // a refused token shows that the address is right
+	if dialErr == nil || needsToken(dialErr) || message.CodeOf(dialErr) == message.Unsupported { // a node has answered
 		return c, address, dialErr
 	}
 

@@ -91,7 +91,7 @@ func TestOlderClientsAreToldToRebuild(t *testing.T) {
 	f := newFleet(t, 1)
 	f.start(0)
 	f.ready(0)
-	for _, format := range []int{5, message.PreviousFormat - 1} {
+	for _, format := range []int{5, message.PreviousFormat - 1} { // the shell of format 5 also tries the port with HTTP
 		said, err := exec.Command(releasedBinary(t, format), "shell", "--connect", f.address(0), "-c", "m 100").CombinedOutput()
 		if err == nil || strings.Count(string(said), "rebuild the program") != 1 {
 			t.Errorf("the shell of format %d ended with %v, want one refusal that says to rebuild:\n%s", format, err, said)

@@ -212,6 +212,9 @@ func TestNoRollingUpgradeFromAnOlderRelease(t *testing.T) {
 	older := releasedBinary(t, message.PreviousFormat-1)
 	f.startWith(older, 0, 1, 2)
 	f.shellOf(older, 0, storeSample)
+	if said, status := command(t, "shell", "--connect", f.address(0), "-c", "t"); status == 0 || !strings.Contains(said, "the cluster has format 8") {
+		t.Errorf("this version's shell ended with status %d, want a refusal that names the format:\n%s", status, said)
+	}
 
 	f.stop(0)
 	before := readFiles(t, f.data(0))

@@ -200,11 +200,7 @@ func (t *Transport) handleBadHello(nc net.Conn, err error) {
 	var bad *FrameError
 	switch {
 	case errors.Is(err, errHTTP):
-		answered := t.answerHealthCheck(nc, nil) // nil: the bytes that readHello has consumed are not needed
-		if !answered {
-			t.count(hellosRefused)
-			t.refuseHTTP(nc)
-		}
+		t.answerHTTP(nc)
 	case errors.As(err, &bad):
 		why := message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)
 		t.sendRefusal(nc, "", why)

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"net"
@@ -16,9 +17,8 @@ import (
 // Protocol is the name that a dialer offers with ALPN. The message port ignores it; the HTTP port recognizes the dialer by it.
 const Protocol = "dmalloc"
 
-// shellLookup begins the HTTP request with which a shell tries a port after its hello was refused for lack of certificates.
-// handleFailedTLS must not give it an HTTP response: the shell would conclude that this is an HTTP port, and report that
-// instead of the missing certificates.
+// shellLookup begins the HTTP request with which a shell tries a port after it has failed to connect there. It must not get an
+// HTTP response: the shell would conclude that this is an HTTP port, and report that instead of why it was refused.
 const shellLookup = "GET /v1/nodes "
 
 // errHTTP is the error of readHello for an HTTP request.
@@ -46,6 +46,23 @@ func RefuseHello(nc net.Conn, messages net.Listener) {
 func MessagePortIn(err error) (port string, ok bool) {
 	_, port, ok = strings.Cut(err.Error(), "message port, which is ")
 	return port, ok
+}
+
+// answerHTTP answers an HTTP request on a message port without TLS. readHello has consumed its first bytes.
+func (t *Transport) answerHTTP(nc net.Conn) {
+	rest := make([]byte, 512) // a shell sends its whole request at once, and that is shorter
+	n, _ := nc.Read(rest)
+	rest = rest[:n]
+	if t.answerHealthCheck(nc, rest) {
+		return
+	}
+
+	t.count(hellosRefused)
+	fromGo := bytes.Contains(rest, []byte("User-Agent: Go-http-client"))
+	isShellLookup := fromGo && bytes.HasPrefix(rest, []byte(shellLookup[lengthSize:]))
+	if !isShellLookup {
+		t.refuseHTTP(nc)
+	}
 }
 
 // refuseHTTP answers an HTTP client that has reached the message port. The status 421 makes a client with a list of nodes try the
