@@ -3,7 +3,6 @@ package company
 import (
 	"cmp"
 
-	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
 
@@ -11,7 +10,7 @@ import (
 // limit of a log entry therefore bounds neither the time nor the memory that applying it takes. These limits do.
 //
 //	BUDGET1  From format 6 on, an entry that has used up its work budget refuses further transactions and edits with Busy.
-//	BUDGET2  In every format, the edit reports of one entry take bounded memory. Reports are not replicated state.
+//	BUDGET2  The edit reports of one entry take bounded memory. Reports are not replicated state.
 
 const (
 	// maxEntryWork is the work budget of one entry, in bytes read or hashed. The request that crosses it still completes.
@@ -109,16 +108,12 @@ func (c *Company) admit(e *entry, m *message.Message, items []message.Item) *Res
 }
 
 // limitReport returns as much of the report of an edit as its entry may keep: BUDGET2. The report is the part of the reply that tells
-// the client what the edit did. From format 6 on, all of it is kept, because the work budget has counted the document, and a report
-// is hardly larger. An owner at which no client waits keeps none.
+// the client what the edit did. All of it is kept, because the work budget has counted the document, and a report is hardly
+// larger. An owner at which no client waits keeps none. That covers the replay of entries from before the work budget.
 func (c *Company) limitReport(e *entry, report []byte) []byte {
-	u := c.usage()
-	switch {
-	case e.NoWaiter:
+	if e.NoWaiter {
 		return nil
-	case !e.rules.wholeReports && u.reports >= maxEntryReports:
-		return document.ShortReport(report)
 	}
-	u.reports += len(report)
+	c.usage().reports += len(report)
 	return report
 }

@@ -43,20 +43,6 @@ func (d *driver) applyFormat(format int, messages ...*message.Message) []Result 
 	return d.Apply(d.next, &message.Batch{Format: format, Messages: messages}).Results
 }
 
-// BUDGET2: an entry of an older format is applied in full, but does not keep a large report for each of its edits.
-func TestReportsOfAnEntryAreBounded(t *testing.T) {
-	slow.Skip(t)
-	d, size := withLargeDocument(t), 0
-	for i, r := range d.applyFormat(0, refusedRemovals(100)...) {
-		if size += len(r.Data); r.Code != message.Done || len(r.Data) == 0 {
-			t.Fatalf("edit %d: %s %s", i, r.Code, r.Text)
-		}
-	}
-	if size > 20<<20 {
-		t.Errorf("the reports take %d bytes", size)
-	}
-}
-
 // BUDGET1: requests beyond the budget are postponed. They succeed in later entries, with their full reports.
 func TestWorkOfAnEntryIsBounded(t *testing.T) {
 	slow.Skip(t)

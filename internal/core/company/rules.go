@@ -38,8 +38,6 @@ type rules struct {
 	commitVersion bool
 	// workBudget: a request, and an entry, may cause only so much work (BUDGET1). Before, there was no limit.
 	workBudget bool
-	// wholeReports: an entry keeps the whole report of each edit. Before, it shortened those beyond maxEntryReports (BUDGET2).
-	wholeReports bool
 
 	// Format 7.
 
@@ -116,7 +114,6 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			existingVersion:         format >= 6,
 			commitVersion:           format >= 6,
 			workBudget:              format >= 6,
-			wholeReports:            format >= 6,
 
 			retryHistory:      format >= 7,
 			freeByName:        format >= 7,

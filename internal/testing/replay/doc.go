@@ -10,8 +10,7 @@
 //
 //	REPLAY1  The present code computes the recorded replies, roots and checksums from the recorded entries.
 //	REPLAY2  It does so too if it starts from a Raft snapshot that the release has written.
-//	REPLAY3  If any one old rule of a state machine is switched off, REPLAY1 fails. plant_test.go checks that, under the tag planted,
-//	    and lists the exceptions.
+//	REPLAY3  If any one old rule of a state machine is switched off, REPLAY1 fails. plant_test.go checks that, under the tag planted.
 //	REPLAY4  Every expected value comes from released code, and every request has passed the checks of that release's nodes.
 //
 // So a failure of TestReplay is a fault in the present code, and recording again cannot fix it. A rule may change only together with

@@ -66,9 +66,6 @@ func setZone(d *message.Directory, n *message.Node, zone string) {
 
 // setResources records a node's memory, zone and disk alarm, unless the request is from an earlier start.
 func setResources(d *message.Directory, n *message.Node, req message.Node) company.Result {
-	if !rulesFor(d).resources {
-		return lacks(d, "changing the resources of nodes")
-	}
 	if req.Incarnation != n.Incarnation || req.Boot != n.Boot {
 		return refuse(message.Conflict, "node %s has restarted since it reported its resources; nothing was changed", n.ID)
 	}

@@ -109,9 +109,6 @@ func setNext(r *message.Registers, next []message.Member) {
 // only those have may be lost. The directory cannot tell whether they are gone; the caller must have checked that at the
 // register epoch expectedEpoch.
 func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) company.Result {
-	if !rulesFor(d).registerRecovery {
-		return lacks(d, "recovery of registers")
-	}
 	r := &d.Registers
 	if expectedEpoch != r.Epoch {
 		return refuse(message.Stale, "the register epoch changed from %d to %d after this recovery was planned; plan it again", expectedEpoch, r.Epoch) // DIRECTORY6

@@ -56,14 +56,8 @@ type rules struct {
 	recordEvictions bool
 	// wideTables: the types of a table may have message.MaxTableText bytes. Before, the limit was narrowTableText.
 	wideTables bool
-	// packedTables: a table can start in only the companies that are in use. Before, it started in all.
-	packedTables bool
 	// dropGenerations: TABLEDROP is refused if a company's generation has changed. Before, they were not compared.
 	dropGenerations bool
-	// registerRecovery: REGRECOVER is applied. Before, it was refused.
-	registerRecovery bool
-	// resources: RESOURCES is applied. Before, it was refused.
-	resources bool
 
 	// Format 8.
 
@@ -131,12 +125,9 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			lockTable:          format >= 6,
 			customPagers:       format >= 6,
 
-			recordEvictions:  format >= 7,
-			wideTables:       format >= 7,
-			packedTables:     format >= 7,
-			dropGenerations:  format >= 7,
-			registerRecovery: format >= 7,
-			resources:        format >= 7,
+			recordEvictions: format >= 7,
+			wideTables:      format >= 7,
+			dropGenerations: format >= 7,
 
 			clientTombstones:     format >= 8,
 			relist:               format >= 8,

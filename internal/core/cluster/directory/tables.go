@@ -123,12 +123,10 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 // PackingOf reports whether the request for a new table asks for packing that the cluster supports, and by which grouping. A packed
 // table starts in fewer companies than the cluster has.
 func PackingOf(d *message.Directory, req message.Table) (_ packing.Grouping, pack bool) {
-	rules := rulesFor(d)
-	supported := d.Settings.Packed && rules.packedTables
-	if req.Companies == message.PackTableByHosts && rules.hostPacking {
-		return packing.ByHosts, supported
+	if req.Companies == message.PackTableByHosts && rulesFor(d).hostPacking {
+		return packing.ByHosts, d.Settings.Packed
 	}
-	return packing.ByOwners, req.Companies == message.PackTable && supported
+	return packing.ByOwners, req.Companies == message.PackTable && d.Settings.Packed
 }
 
 // alterTable gives the existing table x the newer value type t, or another pager.

@@ -57,9 +57,6 @@ func appendReport(sum uint32, repeated byte, rows []byte) []byte {
 // ReportHash returns the hash that a report states.
 func ReportHash(report []byte) uint32 { return binary.LittleEndian.Uint32(report) }
 
-// ShortReport returns a copy of a report without its conflicts and dropped changes. Byte 4 is the flag for a duplicate.
-func ShortReport(report []byte) []byte { return appendReport(ReportHash(report), report[4], nil) }
-
 // RepeatedReport returns the report for a repetition of an edit that first reported hash. It has the rows that the stored
 // document, which may be nil, still remembers.
 func RepeatedReport(stored, edit []byte, hash uint32) []byte {
