@@ -46,7 +46,7 @@ func startEmbeddedNode(ctx context.Context, parent string) (_ *client.Heap, end 
 
 	// No launcher fills in the defaults here, so every setting is spelled out.
 	s := message.Settings{
-		Version:          launcher.DataVersion,
+		Version:          message.LatestFormat,
 		Nodes:            1,
 		Replicas:         1,
 		RegisterReplicas: 1,

@@ -46,10 +46,6 @@ const (
 	learnHeartbeat = 12 // ticks
 )
 
-// DataVersion is the data format of a new cluster. It covers the files and also the rules for applying a Raft log, because
-// replicas that applied a log by different rules would diverge.
-const DataVersion = message.LatestFormat
-
 // Config describes the cluster to start. A zero field takes its value from the data directory if the cluster exists, and
 // otherwise from the Default constants.
 type Config struct {
@@ -271,7 +267,7 @@ func (c *Config) newSettings() (message.Settings, error) {
 	c.usualPorts(cmp.Or(c.Nodes, DefaultNodes)) // sets c.Port and c.HTTP, if c.DefaultPorts asks for that
 
 	s := message.Settings{
-		Version:          DataVersion,
+		Version:          message.LatestFormat,
 		Learn:            c.Learn,
 		Nodes:            cmp.Or(c.Nodes, DefaultNodes),
 		Replicas:         cmp.Or(c.Replicas, DefaultReplicas),

@@ -64,7 +64,7 @@ func (r *fakeRegistry) Companies(context.Context) ([]client.Company, error) { re
 func (r *fakeRegistry) Raise(context.Context) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.d.Raised = DataVersion
+	r.d.Raised = message.LatestFormat
 	return r.d.Format(), nil
 }
 
@@ -110,7 +110,7 @@ func TestChooseHost(t *testing.T) {
 
 func TestSettingsThatMayChange(t *testing.T) {
 	yes := true
-	made := message.Settings{Version: DataVersion, Nodes: 1, Replicas: 3}
+	made := message.Settings{Version: message.LatestFormat, Nodes: 1, Replicas: 3}
 	c := Config{ReplaceAfter: -1, Cache: 4096, WriteBack: &yes}
 	s, err := c.resolveSettings(&clusterState{Settings: made, Hosts: []string{""}, Incarnations: []uint64{0}})
 	if err != nil || s.ReplaceAfter != -1 || s.Cache != 4096 || !s.WriteBack || s.Replicas != 3 {

@@ -269,10 +269,10 @@ func decodeState(dir, path string, b []byte) (*clusterState, error) {
 	if err != nil {
 		return nil, corruptFileError(path, err)
 	}
-	if v := version.Settings.Version; v < message.OldestFormat || v > DataVersion {
+	if v := version.Settings.Version; v < message.OldestFormat || v > message.LatestFormat {
 		return nil, message.Errorf(message.InvalidArgument,
 			"%s has data format %d, but this version of dmalloc supports formats %d to %d; use the version that wrote the data, or choose another directory",
-			dir, v, message.OldestFormat, DataVersion)
+			dir, v, message.OldestFormat, message.LatestFormat)
 	}
 
 	var k clusterState

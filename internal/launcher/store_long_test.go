@@ -64,10 +64,10 @@ func TestDamagedDirectory(t *testing.T) {
 	if err := start(t, Config{Nodes: 2, Data: data}).Close(); err != nil {
 		t.Fatal(err)
 	}
-	was, next := fmt.Sprintf(`"version": %d`, DataVersion), fmt.Sprintf(`"version": %d`, DataVersion+1)
+	was, next := fmt.Sprintf(`"version": %d`, message.LatestFormat), fmt.Sprintf(`"version": %d`, message.LatestFormat+1)
 	editClusterFile(t, data, was, next)
 	_, err := Start(testContext(t), Config{Data: data})
-	wantError(t, err, message.InvalidArgument, fmt.Sprintf("format %d", DataVersion+1), fmt.Sprintf("formats %d to %d", message.OldestFormat, DataVersion))
+	wantError(t, err, message.InvalidArgument, fmt.Sprintf("format %d", message.LatestFormat+1), fmt.Sprintf("formats %d to %d", message.OldestFormat, message.LatestFormat))
 	editClusterFile(t, data, next, was)
 	removeCopies(t, data)
 	for _, c := range []struct {

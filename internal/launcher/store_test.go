@@ -45,7 +45,7 @@ func TestClusterBeforeRuns(t *testing.T) {
 			t.Fatalf("%+v %v", s, err)
 		}
 	}
-	if s, err := c.resolveSettings(&clusterState{Settings: message.Settings{Version: DataVersion, Nodes: 1}, Hosts: []string{""}, Incarnations: []uint64{0}}); err != nil || s.Runs != 64 {
+	if s, err := c.resolveSettings(&clusterState{Settings: message.Settings{Version: message.LatestFormat, Nodes: 1}, Hosts: []string{""}, Incarnations: []uint64{0}}); err != nil || s.Runs != 64 {
 		t.Fatalf("%+v %v", s, err)
 	}
 }
@@ -53,7 +53,7 @@ func TestClusterBeforeRuns(t *testing.T) {
 func TestClusterFileRoundTrip(t *testing.T) {
 	data := t.TempDir()
 	s := &store{dir: data}
-	want := clusterState{Settings: message.Settings{Version: DataVersion, Nodes: 2, Cluster: "00112233aabbccdd"}, Hosts: []string{"a", "b"}, Incarnations: []uint64{0, 3}, Lost: []message.NodeID{1}}
+	want := clusterState{Settings: message.Settings{Version: message.LatestFormat, Nodes: 2, Cluster: "00112233aabbccdd"}, Hosts: []string{"a", "b"}, Incarnations: []uint64{0, 3}, Lost: []message.NodeID{1}}
 	if err := s.save(&want); err != nil {
 		t.Fatal(err)
 	}

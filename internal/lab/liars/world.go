@@ -110,7 +110,7 @@ func Run(cfg Config) Result {
 func (w *world) createCluster(n int) {
 	settings := message.Settings{
 		Cluster:          "liars",
-		Version:          directory.Latest,
+		Version:          message.LatestFormat,
 		Nodes:            n,
 		Replicas:         1,
 		Companies:        1,

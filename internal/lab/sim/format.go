@@ -3,7 +3,7 @@ package sim
 import (
 	"math/rand/v2"
 
-	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/message"
 )
 
 // upgradeSpread is how much later than the first node the others may learn of an upgrade.
@@ -34,5 +34,5 @@ func (o *owner) format() int {
 		return 0
 	}
 	w.count(statLatestFormat)
-	return directory.Latest
+	return message.LatestFormat
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/server/cluster/resources"
@@ -114,7 +113,7 @@ func create(t testing.TB, cfg Config) *Cluster {
 	replicas := min(3, cfg.Nodes)
 	s := message.Settings{
 		Cluster:          fmt.Sprintf("%016x", rand.Uint64()|1), // a random ID that is never zero
-		Version:          directory.Latest,
+		Version:          message.LatestFormat,
 		Nodes:            cfg.Nodes,
 		Replicas:         replicas,
 		Memory:           64 << 20,

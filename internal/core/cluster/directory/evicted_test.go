@@ -11,7 +11,7 @@ import (
 )
 
 func TestEvictedRecordsAreRefused(t *testing.T) {
-	s := New(ring.Plan(message.Settings{Version: Latest, Nodes: 1, Replicas: 1, Companies: 1, RegisterReplicas: 1, Memory: 1 << 20}, nil))
+	s := New(ring.Plan(message.Settings{Version: message.LatestFormat, Nodes: 1, Replicas: 1, Companies: 1, RegisterReplicas: 1, Memory: 1 << 20}, nil))
 	record := func(client, step uint64, a message.Attempt) *message.Message {
 		m := message.New(message.RECORD)
 		binary.LittleEndian.PutUint64(m.Client[:], client)
@@ -19,7 +19,7 @@ func TestEvictedRecordsAreRefused(t *testing.T) {
 		return m
 	}
 	apply := func(elapsed uint64, all ...*message.Message) message.Code {
-		return s.Apply(s.Index()+1, &message.Batch{Format: Latest, Elapsed: elapsed, Messages: all}).Results[0].Code
+		return s.Apply(s.Index()+1, &message.Batch{Format: message.LatestFormat, Elapsed: elapsed, Messages: all}).Results[0].Code
 	}
 	apply(0, record(1, message.RecordResult, message.Attempt{Key: 1, ID: evicted.NewID(1, 0)}))
 	apply(0, record(3, message.RecordResult, message.Attempt{})) // EVICTED6

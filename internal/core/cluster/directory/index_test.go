@@ -34,7 +34,7 @@ func nthName(i int) message.Name {
 // withIndex returns a directory of the latest format with the first count entries.
 func withIndex(count int) *State {
 	s := planned(3)
-	s.d.Settings.Version = Latest
+	s.d.Settings.Version = message.LatestFormat
 	for i := range count {
 		if s.names.put(nthName(i)); i == message.MaxListedNames-1 || i == count-1 || i%4096 == 0 {
 			s.publish()

@@ -10,7 +10,7 @@ import (
 // withTable returns a directory in which table a was created in companies 1 and 2, before company 3 existed.
 func withTable(t *testing.T) *State {
 	s := planned(3)
-	s.d.Settings.Version = Latest
+	s.d.Settings.Version = message.LatestFormat
 	want(t, apply(t, s, tableMessage(message.TABLEADD, "a", "text", `"int"`)), message.Done)
 	s.d.Table("a").Companies = 3
 	return s

@@ -30,12 +30,12 @@ func TestUpgrade(t *testing.T) {
 	s.d.Settings.Version = 4
 	want(t, apply(t, s, setNameMessage("config", somewhere)), message.Unsupported)
 	want(t, apply(t, s, valueMessage(message.UPGRADE, 9)), message.Done)
-	want(t, apply(t, s, valueMessage(message.UPGRADE, Latest+1)), message.Unsupported)
-	if r := want(t, apply(t, s, valueMessage(message.UPGRADE, Latest)), message.Done); r.Value != Latest {
+	want(t, apply(t, s, valueMessage(message.UPGRADE, message.LatestFormat+1)), message.Unsupported)
+	if r := want(t, apply(t, s, valueMessage(message.UPGRADE, message.LatestFormat)), message.Done); r.Value != message.LatestFormat {
 		t.Errorf("raised to %d", r.Value)
 	}
 	want(t, apply(t, s, valueMessage(message.UPGRADE, 3)), message.Done)
-	if f := s.Current().Format(); f != Latest || s.Current().Settings.Version != 4 {
+	if f := s.Current().Format(); f != message.LatestFormat || s.Current().Settings.Version != 4 {
 		t.Errorf("format %d, made with %d", f, s.Current().Settings.Version)
 	}
 	want(t, apply(t, s, entryStep(message.NameClaim, message.Name{Name: "config", Address: somewhere, Tag: 1})), message.Done)
@@ -47,7 +47,7 @@ func TestUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a, ok := again.Current().Named("config"); !ok || a != somewhere || again.Current().Format() != Latest {
+	if a, ok := again.Current().Named("config"); !ok || a != somewhere || again.Current().Format() != message.LatestFormat {
 		t.Errorf("a snapshot has %s, %v", a, ok)
 	}
 }

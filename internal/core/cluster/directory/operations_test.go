@@ -11,7 +11,7 @@ import (
 func TestEveryOperationIsApplied(t *testing.T) {
 	for op := message.NONE; op.Valid(); op++ {
 		d, m := sample(), message.New(op)
-		d.Raised = Latest
+		d.Raised = message.LatestFormat
 		m.Client, m.Seq = message.ClientID{1}, 1 // RECORD needs both
 		r := New(d).Apply(1, &message.Batch{Messages: []*message.Message{m}}).Results[0]
 		known := !strings.HasPrefix(r.Text, "the directory does not know ")
@@ -21,11 +21,11 @@ func TestEveryOperationIsApplied(t *testing.T) {
 	}
 }
 
-// An operation that needs a format above Latest could never be used.
+// An operation that needs a format above message.LatestFormat could never be used.
 func TestEveryOperationHasAKnownFormat(t *testing.T) {
 	for op := message.NONE; op.Valid(); op++ {
-		if f := op.Spec().Format; f > Latest {
-			t.Errorf("%s needs format %d, but Latest is %d", op, f, Latest)
+		if f := op.Spec().Format; f > message.LatestFormat {
+			t.Errorf("%s needs format %d, but message.LatestFormat is %d", op, f, message.LatestFormat)
 		}
 	}
 }

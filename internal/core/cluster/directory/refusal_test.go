@@ -12,7 +12,7 @@ func TestInvalidNamesReadLikeTheClientsErrors(t *testing.T) {
 	check := func(op message.Op, v any, want error, stored string) {
 		t.Helper()
 		d, m := sample(), message.New(op)
-		d.Raised, m.Data = Latest, message.JSON(v)
+		d.Raised, m.Data = message.LatestFormat, message.JSON(v)
 		r := New(d).Apply(1, &message.Batch{Messages: []*message.Message{m}}).Results[0]
 		if reply := r.Answer(m); !strings.Contains(r.Text, stored) || reply.Text != want.Error() {
 			t.Errorf("the result is %q and the reply %q; want %q and %q", r.Text, reply.Text, stored, want)

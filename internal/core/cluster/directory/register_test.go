@@ -164,7 +164,7 @@ func TestJobs(t *testing.T) {
 
 // DIRECTORY24
 func TestRecoverRegisters(t *testing.T) {
-	d := &message.Directory{Settings: message.Settings{Version: Latest}, Nodes: []message.Node{{ID: 0}, {ID: 1, Boot: 3}, {ID: 2, Incarnation: 1}, {ID: 3}},
+	d := &message.Directory{Settings: message.Settings{Version: message.LatestFormat}, Nodes: []message.Node{{ID: 0}, {ID: 1, Boot: 3}, {ID: 2, Incarnation: 1}, {ID: 3}},
 		Registers: message.Registers{Epoch: 2, Replicas: 3, Members: []message.Member{{Node: 0}, {Node: 1}, {Node: 2}},
 			Next: []message.Member{{Node: 0}, {Node: 1}, {Node: 2, Incarnation: 1}}}}
 	if r := recoverRegisters(d.Clone(), []byte("[0,2]"), 1); r.Code != message.Stale {

@@ -12,7 +12,7 @@ import (
 )
 
 func withSigned(nodes int) *State {
-	return New(ring.Plan(message.Settings{Cluster: "c", Version: Latest, Nodes: nodes, Replicas: 3, Memory: 1 << 30, RegisterReplicas: 4, Signed: true}, nil))
+	return New(ring.Plan(message.Settings{Cluster: "c", Version: message.LatestFormat, Nodes: nodes, Replicas: 3, Memory: 1 << 30, RegisterReplicas: 4, Signed: true}, nil))
 }
 
 func signedBootMessage(t *testing.T, n message.Node, seed byte) *message.Message {

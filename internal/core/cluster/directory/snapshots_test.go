@@ -10,7 +10,7 @@ import (
 
 func withSnapshotFormat(nodes int) *State {
 	s := planned(nodes)
-	s.d.Settings.Version = Latest
+	s.d.Settings.Version = message.LatestFormat
 	return s
 }
 

@@ -18,7 +18,7 @@ func TestTables(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = 4
 	want(t, apply(t, s, tableMessage(message.TABLEADD, "a", "text", `"int"`)), message.Unsupported)
-	s.d.Settings.Version = Latest
+	s.d.Settings.Version = message.LatestFormat
 	for _, x := range []struct {
 		name, key, types string
 		want             message.Code
@@ -64,7 +64,7 @@ func TestNamespaces(t *testing.T) {
 	if r := want(t, apply(t, s, adding("todo", "text", `"document"`, options("cluster", ""))), message.Unsupported); !strings.Contains(r.Text, "upgrade") {
 		t.Errorf("it does not say what to do: %s", r.Text)
 	}
-	s.d.Settings.Version = Latest
+	s.d.Settings.Version = message.LatestFormat
 	for _, x := range []struct {
 		name, key, typ string
 		pager          *message.Pager
@@ -103,7 +103,7 @@ func TestNamespaces(t *testing.T) {
 // A namespace that is re-created after the cluster has grown gets its former companies (DIRECTORY16).
 func TestRecreatedNamespaceKeepsItsCompanies(t *testing.T) {
 	s := planned(3)
-	s.d.Settings.Version = Latest
+	s.d.Settings.Version = message.LatestFormat
 	companies := func(name string) int { // of a namespace that is made and removed
 		want(t, apply(t, s, tableMessage(message.TABLEADD, name, "text", `"document"`)), message.Done)
 		n := s.Current().Table(name).Companies

@@ -5,9 +5,6 @@ import (
 	"dmalloc/message"
 )
 
-// Latest is the newest format that this program supports.
-const Latest = message.LatestFormat
-
 // upgrade applies UPGRADE, which raises the format (DIRECTORY13).
 func upgrade(d *message.Directory, to uint64) company.Result {
 	switch rules := rulesFor(d); {
@@ -26,8 +23,8 @@ func CanRestore(d *message.Directory, r message.SnapshotRecord) error {
 	if r.Format <= d.Format() {
 		return nil
 	}
-	if r.Format > Latest {
-		return message.Errorf(message.Unsupported, "the snapshot has data format %d, but this version of dmalloc supports formats up to %d; use a newer version", r.Format, Latest)
+	if r.Format > message.LatestFormat {
+		return message.Errorf(message.Unsupported, "the snapshot has data format %d, but this version of dmalloc supports formats up to %d; use a newer version", r.Format, message.LatestFormat)
 	}
 	return message.Errorf(message.Unsupported, "the snapshot has data format %d, but the cluster uses format %d; finish the rolling upgrade, or run `upgrade`", r.Format, d.Format())
 }
