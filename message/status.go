@@ -54,7 +54,8 @@ type NodeStatus struct {
 	Address     string          `json:"address"`
 	HTTP        string          `json:"http"`
 	Version     string          `json:"version"`
-	Boot        uint64          `json:"boot"` // how often the node has started
+	Supports    int             `json:"supports,omitempty"` // the newest data format that the node supports; 0 if that is 9
+	Boot        uint64          `json:"boot"`               // how often the node has started
 	Incarnation uint64          `json:"incarnation"`
 	UptimeMS    int64           `json:"uptime_ms"`
 	Memory      uint64          `json:"memory"`               // resident bytes of the process

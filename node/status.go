@@ -15,6 +15,7 @@ func (n *Node) Status() message.NodeStatus {
 		Pid:         os.Getpid(),
 		Address:     n.cfg.Listener.Addr().String(),
 		Version:     n.cfg.Version,
+		Supports:    n.upgrade.Supports(),
 		Boot:        n.identity.Boot,
 		Incarnation: n.cfg.Incarnation,
 		UptimeMS:    time.Since(n.started).Milliseconds(),

@@ -124,7 +124,7 @@ func TestRollingUpgrade(t *testing.T) {
 			t.Fatalf("with node %d as the leader, an upgrade got %v, want unsupported with %q", leader, err, want)
 		}
 	}
-	if said := f.shell(0, "status"); !strings.Contains(said, "is unfinished") {
+	if said := f.shell(0, "status"); !strings.Contains(said, "the previous release still runs on node 2") {
 		t.Errorf("`status` does not warn of the unfinished upgrade:\n%s", said)
 	}
 

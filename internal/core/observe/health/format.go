@@ -1,23 +1,41 @@
 package health
 
-import "dmalloc/message"
+import (
+	"fmt"
 
-// format warns while a rolling upgrade is unfinished, because the cluster then lacks the rules of the latest data format.
+	"dmalloc/message"
+)
+
+// format warns while a rolling upgrade is unfinished. It names the nodes that the raise waits for, because an operator can go back
+// only as long as one of those remains. If no node runs this release, no upgrade has begun.
 func (ev *evaluator) format() {
-	format := ev.d.Format()
-	if format < message.OldestFormat || format >= message.LatestFormat { // the view may have no directory
+	if ev.d.Format() >= message.LatestFormat {
 		return
 	}
 
-	var absent []message.NodeID
+	var upgraded, previous, absent []message.NodeID
 	for _, n := range ev.report.Nodes {
-		if !n.Answers {
+		switch s, answers := ev.answers(n.ID); {
+		case !answers:
 			absent = append(absent, n.ID)
+		case s.Supports >= message.LatestFormat:
+			upgraded = append(upgraded, n.ID)
+		default:
+			previous = append(previous, n.ID)
 		}
 	}
-	next := "it rises by itself once every node runs the new version"
-	if len(absent) > 0 {
-		next += "; to raise it without waiting for " + nodes(absent) + ", run `upgrade`"
+
+	var next string
+	switch {
+	case len(upgraded) == 0:
+		return
+	case len(previous) > 0:
+		next = fmt.Sprintf("the previous release still runs on %s; the format rises for good once all nodes run the new one", nodes(previous))
+	case len(absent) > 0:
+		next = fmt.Sprintf("it waits only for %s; the format rises for good at a restart with the new release, "+
+			"after --replace-after, or if you run `upgrade`", nodes(absent))
+	default:
+		next = "all nodes run the new release, so the format is about to rise"
 	}
-	ev.warn("the upgrade to data format %d is unfinished: the cluster still has format %d; %s", message.LatestFormat, format, next)
+	ev.warn("the upgrade to data format %d is unfinished: %s", message.LatestFormat, next)
 }

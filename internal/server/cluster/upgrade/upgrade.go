@@ -49,6 +49,9 @@ func New(host Host, supports int) *Service {
 	return &Service{host: host, supports: cmp.Or(supports, message.LatestFormat)}
 }
 
+// Supports returns the newest format that the node supports.
+func (s *Service) Supports() int { return s.supports }
+
 // Service returns the handlers and the hook. The node also calls Allows for every request that it logs.
 func (s *Service) Service() service.Service {
 	return service.Service{Name: "upgrade", Tick: s.tick, Handlers: map[message.Op]service.Handler{
