@@ -27,13 +27,13 @@ func (h *Heap) awaitFormat(ctx context.Context) error {
 			return nil
 		case staysOld && ctx.Err() == nil:
 			return message.Errorf(message.Unsupported,
-				"this client needs data format %d or later, but the cluster has format %d; "+
-					"upgrade dmalloc on the cluster's nodes, or run `upgrade` in the shell of their release if that supports format %[1]d",
+				"this version of dmalloc needs data format %d or later, but the cluster has format %d; "+
+					"stop all of its nodes, and start them with this version; if they run the release of format %[1]d, `upgrade` in its shell is enough",
 				message.PreviousFormat, format)
 		case !wait.Sleep(ctx, raisePoll):
 			return message.Errorf(message.Unavailable,
-				"this client needs data format %d or later, and the cluster has not finished its upgrade from format %d; "+
-					"check that a majority of its nodes is running, and try again",
+				"this version of dmalloc needs data format %d or later, and the cluster has not finished its upgrade from format %d; "+
+					"start a majority of its nodes with this version, and try again",
 				message.PreviousFormat, format)
 		}
 	}

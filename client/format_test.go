@@ -44,7 +44,7 @@ func TestAwaitFormat(t *testing.T) {
 		says        string
 	}{
 		"the previous release":       {[]uint64{9, 9, 9}, never, message.Unsupported, "needs data format 9 or later, but the cluster has format 5"},
-		"a release without FORMAT":   {[]uint64{0, 0}, never, message.Unsupported, "upgrade dmalloc on the cluster's nodes"},
+		"a release without FORMAT":   {[]uint64{0, 0}, never, message.Unsupported, "stop all of its nodes"},
 		"a stale directory":          {[]uint64{9, 9, 9}, 0, message.Done, ""},
 		"a raise under way":          {[]uint64{10, 10}, 3 * time.Second, message.Done, ""},
 		"a raise by another node":    {[]uint64{9, 9, 10}, 3 * time.Second, message.Done, ""},

@@ -85,6 +85,7 @@ func (s *standalone) enter(ctx context.Context) error {
 				return err
 			}
 			step.Why = fmt.Sprintf("cannot join cluster %s yet: %v", step.Via.Report.Cluster, err)
+			step.Conflict = message.CodeOf(err) == message.Unsupported // the cluster is too old, which only an operator can change
 		}
 
 		if step.Why != waiting.last { // something has changed, so ask again soon

@@ -38,8 +38,11 @@ func (l *Launcher) UpgradeOwnNodes(ctx context.Context) {
 	defer cancel()
 	d, err := directory.Directory(ctx)
 	joinedByItself := func(n message.Node) bool { return !slices.Contains(own, n.ID) }
-	if err == nil && !slices.ContainsFunc(d.Present(), joinedByItself) {
-		_, _ = l.Upgrade(ctx)
+	if err != nil || slices.ContainsFunc(d.Present(), joinedByItself) {
+		return
+	}
+	if raised, err := l.Upgrade(ctx); err == nil {
+		l.cfg.Notice(fmt.Sprintf("the cluster now has data format %d, which earlier releases of dmalloc cannot open", raised))
 	}
 }
 
