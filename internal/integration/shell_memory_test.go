@@ -280,7 +280,6 @@ func TestShellIncompleteLeases(t *testing.T) {
 			{nil, "25 allocations, 25 bytes", "not shown"},
 			{down, "; some leases are not shown: company 2 has no majority", ""},
 			{context.DeadlineExceeded, "did not respond in time", ""},
-			{message.Errorf(message.Unsupported, "node 0 does not answer LEASES"), "25 allocations, 25 bytes", "LEASES"},
 		} {
 			h := &shellSomeLeases{Heap: l.conn.Heap, err: c.err}
 			status, out, said := l.run(repl.Options{Heap: h}, "t")

@@ -26,7 +26,7 @@ func editClusterFile(t *testing.T, data, old, new string) {
 	}
 }
 
-// A cluster whose format predates Config.Runs opens unchanged, and cannot enable runs.
+// A cluster whose format predates Config.Runs opens, and can enable runs, because its format rises before it serves.
 func TestClusterBeforeRuns(t *testing.T) {
 	found := &clusterState{Settings: message.Settings{Version: message.OldestFormat, Nodes: 1, Replicas: 3}, Hosts: []string{""}, Incarnations: []uint64{0}}
 	s := &store{dir: t.TempDir()}
@@ -36,17 +36,9 @@ func TestClusterBeforeRuns(t *testing.T) {
 	if got, err := s.read(); err != nil || got.Settings.Version != message.OldestFormat {
 		t.Fatalf("%+v %v", got, err)
 	}
-	runs, none := 64, 0
-	c := Config{Runs: &runs}
-	_, err := c.resolveSettings(found)
-	wantError(t, err, message.InvalidArgument, "format 3", "does not support --runs")
-	for _, c := range []Config{{}, {Runs: &none}} {
-		if s, err := c.resolveSettings(found); err != nil || s.Version != message.OldestFormat || s.Runs != 0 {
-			t.Fatalf("%+v %v", s, err)
-		}
-	}
-	if s, err := c.resolveSettings(&clusterState{Settings: message.Settings{Version: message.LatestFormat, Nodes: 1}, Hosts: []string{""}, Incarnations: []uint64{0}}); err != nil || s.Runs != 64 {
-		t.Fatalf("%+v %v", s, err)
+	c := Config{Runs: new(64)}
+	if s, err := c.resolveSettings(found); err != nil || s.Version != message.OldestFormat || s.Runs != 64 {
+		t.Fatalf("with --runs 64, the settings are %+v (error %v), want format %d with those runs", s, err, message.OldestFormat)
 	}
 }
 

@@ -2,13 +2,13 @@ package owner
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"io"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
 	"dmalloc/message"
 )
@@ -97,7 +97,7 @@ func (r *Replica) Checksums(
 			return message.Sums{}, err
 		}
 		return k.last.Sums(r.ID, message.VerifyRoot), nil
-	case *directory.Snapshot: // small, and without pages
+	case interface{ Checksum() [sha256.Size]byte }: // the directory: small, and without pages
 		sum := s.Checksum()
 		text := hex.EncodeToString(sum[:])
 		return message.Sums{Company: r.ID, Index: at.index, Root: text, State: text}, nil

@@ -166,6 +166,9 @@ func (t tree) save(dir string) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
 	for _, p := range t.paths() {
 		at := filepath.Join(dir, p)
 		if p[len(p)-1] == '/' {

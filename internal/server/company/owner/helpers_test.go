@@ -2,6 +2,7 @@ package owner
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -75,6 +76,8 @@ func (n *seqMachine) Snapshot() io.WriterTo {
 	}
 	return s
 }
+
+func (s image) Checksum() [sha256.Size]byte { return sha256.Sum256(s) }
 
 func (n *seqMachine) Load(r io.Reader) (install func(), err error) {
 	b, err := io.ReadAll(r)
