@@ -15,6 +15,10 @@ import (
 	"dmalloc/message"
 )
 
+// withdrawn is the one intended change since the last release, which docs/changelog.md lists. The field was optional, and present
+// only while a client was connected that the cluster now refuses.
+const withdrawn = "removed: components schemas ClusterStatus properties old_clients"
+
 // Programs rely on the routes of every release: their methods, paths, parameters, JSON fields and statuses. Each
 // testdata/openapi-format-N.json.gz is what a released binary served as /openapi.json.
 func TestReleasedRoutes(t *testing.T) {
@@ -24,7 +28,9 @@ func TestReleasedRoutes(t *testing.T) {
 	}
 	for _, file := range files {
 		for _, change := range breakingChanges(factsOf(releasedDescription(t, file)), factsOf(currentDescription(t))) {
-			t.Errorf("%s: %s", file, change)
+			if !strings.HasPrefix(change, withdrawn) {
+				t.Errorf("%s: %s", file, change)
+			}
 		}
 	}
 }
