@@ -7,7 +7,8 @@
 
 enum { MAX_DATAGRAM = 129 << 10 }; /* as in package ctlsock */
 
-/* mailbox_open returns the socket of a new mailbox, and stores its ID, which is not 0. It returns -1 if mapd cannot provide one. */
+/* mailbox_open returns the socket of a new mailbox, and stores its ID, which is not 0. It returns -1 if mapd cannot provide one.
+ */
 int mailbox_open(uint64_t *id);
 
 /* These return the length of the datagram, or a negated error number, such as EFAULT for a bad part. They end the rank if mapd
