@@ -49,7 +49,7 @@ func TestAwaitFormat(t *testing.T) {
 		"a raise under way":          {[]uint64{10, 10}, 3 * time.Second, message.Done, ""},
 		"a raise by another node":    {[]uint64{9, 9, 10}, 3 * time.Second, message.Done, ""},
 		"a raise without a majority": {[]uint64{10}, never, message.Unavailable, "has not finished its upgrade from format 5"},
-		"no node answers":            {nil, never, message.Unavailable, "check that a majority of its nodes is running"},
+		"no node answers":            {nil, never, message.Unavailable, "start a majority of its nodes"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			nodes := scripted{}
