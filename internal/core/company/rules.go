@@ -96,6 +96,10 @@ type rules struct {
 	// localTexts: from this entry on, whatever the format of later ones, checksums and heap snapshots omit the texts of stored
 	// refusals (COMPANY7). Before, they included them, so all owners had to word a refusal alike.
 	localTexts bool
+	// serials: a new allocation gets a serial (SERIAL1). Before, it had none.
+	serials bool
+	// leaderTimesLocks: only the leader's REAP removes an expired lock. Before, a lock expired at a wall-clock deadline, like any key.
+	leaderTimesLocks bool
 }
 
 // rulesByFormat is computed once, so that an entry only needs a pointer to its rules.
@@ -138,7 +142,9 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			accessOnApply:  format >= 9,
 			weightedParts:  format >= 9,
 
-			localTexts: format >= 10,
+			localTexts:       format >= 10,
+			serials:          format >= 10,
+			leaderTimesLocks: format >= 10,
 		}
 	}
 	return all
