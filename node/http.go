@@ -89,6 +89,7 @@ func (n *Node) openWeb() (err error) {
 		UnderReplicated: n.underReplicated,
 		Metrics:         n.writeMetrics,
 		DropReply:       n.dropsReply,
+		OnChange:        func() { n.changedByOthers.Store(true) },
 		Audit:           n.audit,
 		Spool:           n.resources.NewSpoolBudget(),
 		Allowance:       n.latency.Allowance,

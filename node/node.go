@@ -115,6 +115,9 @@ type Node struct {
 	querySlots chan struct{} // semaphore for runSlow
 	polled     tasks.Set     // the queries that have no time limit, whose clients poll for the result
 	openJobs   atomic.Int64  // requests for jobs that are not answered yet
+	renewals   renewals      // of the reservations of interactive transactions
+
+	changedByOthers atomic.Bool // see message.NodeStatus.ChangedByOthers
 
 	// The reconcile loop (reconcile.go).
 	wake   chan struct{}      // wakes it; capacity 1

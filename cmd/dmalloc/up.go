@@ -187,6 +187,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 		return p.serve(ctx, c, f)
 	}
 	s.opts = c.opts
+	s.opts.Launcher = true // the clients of `demo` and `drill` are the shell's own, and must not count as other programs
 	s.tokenFile = f.tokens
 	if !f.quiet {
 		printBanner(c, cfg, s)

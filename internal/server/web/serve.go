@@ -136,6 +136,9 @@ func (s *Server) serve(a *response, r *http.Request, token **credential) (*Route
 	if err := c.collectReceipts(); err != nil { // only if the request has the header Receipt
 		return rt, err
 	}
+	if rt.Role == message.ReadWrite && r.Method != http.MethodGet && s.cfg.OnChange != nil {
+		s.cfg.OnChange()
+	}
 	return rt, s.run(c)
 }
 

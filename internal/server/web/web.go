@@ -127,6 +127,8 @@ type Config struct {
 	// DropReply implements the injected fault `drop replies`. It is called for each request that may change something. If it
 	// returns true, the request is served, but its connection is closed without a response. It may be nil.
 	DropReply func() bool
+	// OnChange, if not nil, is called before each authorized request that may change stored data.
+	OnChange func()
 }
 
 // Server answers HTTP requests. It is an http.Handler.
