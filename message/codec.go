@@ -24,6 +24,9 @@ func (o Op) DataLimit() int {
 	if o == CHANGE || o == PREPARE || o == LOOK {
 		return MaxPartBytes
 	}
+	if o == READ { // the reply to a catch-up read has up to MaxTxBytes of memory, with item headers and doubts
+		return MaxTxBytes + MaxData
+	}
 	return MaxData
 }
 
@@ -99,7 +102,7 @@ func (m *Message) append(b []byte, withData bool) (_ []byte, at int, err error) 
 		return b, 0, malformed("ID out of range: the highest company ID is %d, and the highest node ID is %d", MaxCompany, MaxNodes-1)
 	}
 	if !nameChecksInRange(m.NameChecks) {
-		return b, 0, malformed("a message can have %d name checks, with names of 1 to %d bytes", MaxNameChecks, MaxNameLen)
+		return b, 0, malformed("a message can have %d name checks, each with a serial or a name of 1 to %d bytes", MaxNameChecks, MaxNameLen)
 	}
 
 	// The header's bitmap is filled in at the end, when the present fields are known.

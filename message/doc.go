@@ -490,7 +490,8 @@
 //	 5  FREE         company, address              size. If it spans companies: txn and blocks, see section 5.
 //	                                               Data: the name that the allocation must have
 //	 6  WRITE        company, address, size, data  address, size. Size is the length of data: 1 byte to 1 MiB
-//	 7  READ         company, address, size        address, size, data. 1 byte to 1 MiB
+//	 7  READ         company, address, size        address, size, data. 1 byte to 1 MiB. With value, it is a catch-up read
+//	                                               (CatchUpRequest, format 10), whose reply has up to 5 MiB of data
 //	30  CAS          company, address, size: the   value: the old number; size: 1 if it was replaced. The number is the 8
 //	                 expected number, value: the   bytes at address, little endian. Address must be a multiple of 8
 //	                 new number

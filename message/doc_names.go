@@ -37,6 +37,15 @@
 //   - A request with PartOf goes to a company that does not know the name, so it has no check. Instead, its txn must be the one
 //     that TAGS returned.
 //
+// From format 10 on, a check can have an empty name. The number in the place of the tag is then the serial of a Handle, and the
+// extent that starts at the address must have that serial. FREE and NAME (NameSet) accept such checks too, and a FREE whose check
+// fails is answered with AlreadyFree. The client leaves seen 0; a lease holder has the company confirm the serial once for each lease.
+// The replies that describe an allocation have its serial:
+//
+//	MALLOC, RESERVE, COMMIT, TAKE, DUMP  in value
+//	OUTCOME                              in length
+//	BATCH of MALLOC, RUN                 in token; all blocks of the request share it
+//
 // A client creates or removes a name with a single request:
 //
 //	MALLOC, COMMIT  data, epoch  data is the name of the new allocation, and epoch that of the client's directory. The request

@@ -154,14 +154,15 @@ type OutcomeReply struct {
 	Committed bool // otherwise the transaction is now aborted
 	Size      uint64
 	Tag       uint64
+	Serial    uint64
 }
 
 func (v OutcomeReply) Operands() Operands {
-	return Operands{Value: oneIf(v.Committed), Size: v.Size, Token: v.Tag}
+	return Operands{Value: oneIf(v.Committed), Size: v.Size, Token: v.Tag, Length: v.Serial}
 }
 
 func (m *Message) OutcomeReply() OutcomeReply {
-	return OutcomeReply{Committed: m.Value == 1, Size: m.Size, Tag: m.Token}
+	return OutcomeReply{Committed: m.Value == 1, Size: m.Size, Tag: m.Token, Serial: m.Length}
 }
 
 // LookReply is the reply to a LOOK that asks a transaction's home for its decision.

@@ -107,6 +107,8 @@ type entry struct {
 	// upgrade, a new leader that has not learned of it yet still records the old format.
 	rules *rules
 	now   uint64 // the leader's wall clock in Unix milliseconds; 0 if the entry has no time stamp
+	// serial is that of the allocations of the message that is being applied; 0 until it makes one.
+	serial uint64
 	*Applied
 }
 
@@ -249,6 +251,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	e := &entry{index: index, node: b.Node, rules: rules, now: b.Now, Applied: a}
 	for i, m := range b.Messages {
 		e.message = i
+		e.serial = 0
 		c.applyOnce(e, m, &a.Results[i])
 	}
 }

@@ -104,6 +104,7 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 	}
 	if single.Op == message.MALLOC || single.Op == message.FREE {
 		r.Size = total
+		r.Token = e.serial
 	}
 	return r
 }

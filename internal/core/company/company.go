@@ -79,6 +79,7 @@ type Company struct {
 	runs       ordered.Tree[*run]             // by node and number
 	settled    ordered.Tree[settledSession]   // for each node, the latest session that may have no more runs
 	lastRun    uint64                         // the highest run number issued
+	lastSerial uint64                         // the highest serial issued (serial.go)
 	clients    clients                        // stored replies, for deduplication
 	ended      endedTxns                      // the transactions that have ended, so that a late step is refused (COMPANY5)
 	leader     leaderInfo

@@ -16,6 +16,7 @@
 //   - An arena is an extent in which the company stores the values of keys. The glossary's arena and Config.Arena are unrelated.
 //   - A table's marker is an internal key that is set when the table refuses changes, because it is dropped or read-only.
 //   - A tag is one use of a name by one allocation.
+//   - A serial tells an allocation from all others that have ever had its address.
 //   - A session is the lifetime of one process of a node. Its number increases with every start. Leases and runs belong to sessions.
 //   - A run is a set of small blocks that the company preallocates for a node, which then hands them out to clients by itself.
 //   - The company's clock is the sum of the elapsed times that leaders record in the entries, so all owners agree on it.
@@ -109,6 +110,7 @@
 // # Other files
 //
 //	spanning.go                       allocations that span companies
+//	serial.go                         serials, by which handles recognize their allocations
 //	run.go                            blocks that are preallocated for a node
 //	lease.go, pagefill.go             leases, under which nodes cache pages
 //	mapping.go, file.go               memory that programs have mapped

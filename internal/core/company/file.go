@@ -47,7 +47,7 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 		s.File.Span = 0
 		s.File.Job = 0
 	}
-	c.insertRecord(record{at: c.at(a), state: message.Allocated, size: message.PageSize}, nil)
+	c.insertRecord(record{at: c.at(a), state: message.Allocated, size: message.PageSize, serial: c.issueSerial(e)}, nil)
 	return c.storeFile(e, m, coherence.Create(a, e.index, s.Member.Node, *s.File))
 }
 

@@ -106,30 +106,36 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	p.maps = newMaps()
 	p.evicted = nil
 	p.omitPendingNames()
-	p.runs = ordered.New(runLess)
-	p.settled = ordered.New(settledLess)
-	p.lastRun = 0
-	if s.runs.Len() == 0 {
-		return p
+	p.omitRuns()
+	p.moveSerialsToTags()
+	return p
+}
+
+// omitRuns removes the runs (run.go) from a copy of a snapshot, and resolves their unclaimed blocks, x.blocks[x.next:]. Those before
+// x.end are open: a node may have handed them out, so they become ordinary allocations, unless a client has freed them already
+// (dropped). Those from x.end on cannot have an owner, and are freed.
+func (s *Snapshot) omitRuns() {
+	runs := s.runs
+	s.runs = ordered.New(runLess)
+	s.settled = ordered.New(settledLess)
+	s.lastRun = 0
+	if runs.Len() == 0 {
+		return
 	}
 
-	// The copy has no runs (run.go), so their unclaimed blocks, x.blocks[x.next:], must be resolved. Those before x.end are open: a
-	// node may have handed them out, so they become ordinary allocations, unless a client has freed them already (dropped).
-	// Those from x.end on cannot have an owner, and are freed.
-	p.records = ordered.Clone(p.records)
-	ordered.Ascend(s.runs, func(x *run) bool {
+	s.records = ordered.Clone(s.records)
+	ordered.Ascend(runs, func(x *run) bool {
 		for i, at := range x.blocks[x.next:] {
 			r, _ := s.records.Get(record{at: at})
 			if i+x.next >= x.end || r.mark == dropped {
-				p.records.Delete(r)
+				s.records.Delete(r)
 				continue
 			}
 			r.mark = noMark
-			p.records.ReplaceOrInsert(r)
+			s.records.ReplaceOrInsert(r)
 		}
 		return true
 	})
-	return p
 }
 
 // omitScratch removes the heaps of jobs (scratch mappings). Their pages are saved only on request, so the company's copy is

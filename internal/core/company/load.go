@@ -29,6 +29,12 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 
 	version := c.loadHead(r)
 	high := message.Addr(r.num(math.MaxUint64, "high-water mark"))
+	if version > beforeSerials {
+		c.lastSerial = r.num(math.MaxUint64, "last serial")
+		if r.err == nil && c.lastSerial == 0 {
+			r.fail("version %d requires serials, but there are none", version)
+		}
+	}
 	links := c.loadLinks(r)
 	c.loadRecords(r, version, links)
 	if r.err == nil {
@@ -79,6 +85,10 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 		c.loadHistory(r)
 	}
 	c.clients.localTexts = version > beforeLocalTexts
+	if c.lastSerial != 0 { // also in a heap snapshot, whose version is lower, serials imply the other state of format 10
+		c.clients.keepsHistory = true
+		c.clients.localTexts = true
+	}
 
 	c.loadPages(r)
 	if err := r.end(); err != nil {
@@ -199,6 +209,9 @@ func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLi
 	for range r.num(c.maxRecords(), "number of records") {
 		at += r.num(c.maxRecords(), "address of a record") // the distance from the previous record
 		x := record{size: r.num(message.WindowSize, "size of a record")}
+		if version > beforeSerials {
+			x.serial = r.num(c.lastSerial, "serial of a record")
+		}
 		kind := r.byte() // from the highest bit down: homeBit, acksBit, the mark and the state
 		if version > beforeFreezes && kind&acksBit != 0 {
 			kind &^= acksBit

@@ -72,13 +72,19 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 		return c.outOfMemory(e, m.Size)
 	}
 
-	r := record{at: c.at(a), state: message.Allocated, acks: c.requestedAcks(m), size: m.Size}
+	r := record{at: c.at(a), state: message.Allocated, acks: c.requestedAcks(m), size: m.Size, serial: c.issueSerial(e)}
 	if hasName(e, m) {
 		return c.prepareNamed(e, m, r, nil) // inserts the record, but keeps it invisible; nil says that it has no link
 	}
 	c.insertRecord(r, nil)
 	c.logChange(e, m, a, m.Size)
-	return Result{Address: a, Size: m.Size, Blocks: c.blocks(r), Acks: r.acks}
+	return c.allocated(r)
+}
+
+// allocated returns the reply to the request that has made the allocation r.
+func (c *Company) allocated(r record) Result {
+	x := Result{Address: c.addr(r.at), Blocks: c.blocks(r), Acks: r.acks}
+	return WithView(x, message.AllocReply{Size: r.size, Serial: r.serial})
 }
 
 // free applies FREE. An allocation that spans companies becomes inaccessible, but its addresses stay in use until FINISH reports that

@@ -3,9 +3,16 @@ package company
 import "dmalloc/message"
 
 // checkNames refuses a request unless each allocation that it reaches by name still has that name (TAG4). The client has looked
-// the names up earlier, and lists each in m.NameChecks with the address and the tag that it got.
+// the names up earlier, and lists each in m.NameChecks with the address and the tag that it got. The list also has the
+// checks of serials (serial.go).
 func (c *Company) checkNames(m *message.Message) *Result {
 	for _, check := range m.NameChecks {
+		if check.Serial != 0 {
+			if stale := c.checkSerial(m, check); stale != nil {
+				return stale
+			}
+			continue
+		}
 		if x, ok := c.tagAt(check.Address); ok && x.ID == check.Tag && x.Name == check.Name {
 			continue
 		}

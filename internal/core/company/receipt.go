@@ -62,6 +62,9 @@ func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 		Answer:  r.Code,
 		Result:  r.Value,
 	}
+	if m.Op == message.MALLOC || m.Op == message.COMMIT || m.Op == message.RESERVE {
+		l.Result = 0 // the serial is no part of what a receipt proves
+	}
 	// The request of an allocation has no address, and that of a FREE has no size, so the leaf takes them from the result.
 	if l.Address == 0 {
 		l.Address = r.Address

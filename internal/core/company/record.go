@@ -9,7 +9,7 @@ import (
 // A company indexes its extents in three ordered trees. c.records has a record for each extent that is not free, by position.
 // An extent that takes part in a transaction also has a txnLink, which c.links has by position and c.linksByTxn by transaction.
 
-// record is an extent that is not free. There may be millions, so it has only 16 bytes; transaction fields are in its txnLink.
+// record is an extent that is not free. There may be millions, so it has only 24 bytes; transaction fields are in its txnLink.
 type record struct {
 	at     uint32 // start, in units of Alignment from the window's base
 	state  message.State
@@ -17,6 +17,7 @@ type record struct {
 	mark   mark // noMark, unless the block belongs to a run or waits for its name (run.go)
 	acks   message.Acks
 	size   uint64 // the requested size; for a home, that of the whole allocation
+	serial uint64 // 0 for an arena, and for an extent from before format 10 (serial.go)
 }
 
 // txnLink links an extent to the transaction that reserved or allocated it. It is immutable, because snapshots share it.

@@ -175,7 +175,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		if !ok {
 			break
 		}
-		r := record{at: c.at(a), state: message.Allocated, mark: preallocated, size: q.BlockSize}
+		r := record{at: c.at(a), state: message.Allocated, mark: preallocated, size: q.BlockSize, serial: c.issueSerial(e)}
 		c.insertRecord(r, nil)
 		x.blocks = append(x.blocks, r.at)
 	}
@@ -194,7 +194,8 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 	}
 
 	// Number the run, and open its first blocks.
-	c.lastRun = max(c.lastRun+1, e.index) // log indexes keep growing across a restore, and so do run numbers
+	// Log indexes keep growing across a restore, and so do run numbers. The node takes the number for the serial of the blocks.
+	c.lastRun = max(c.lastRun+1, e.index, e.serial)
 	x.number = c.lastRun
 	x.end = min(len(x.blocks), message.MaxOpen)
 	for i, at := range x.blocks {

@@ -17,15 +17,16 @@ const magic = "dmalloc company\n"
 // and adds what its comment says. Its name gives the next feature, the first that it lacks. So version > beforeRuns means that the
 // encoding has the section for runs. A company writes the lowest version that can represent its state (Snapshot.version).
 const (
-	snapshotVersion  = 9 // adds no section, and says that the texts of refusals are local (COMPANY7)
-	beforeLocalTexts = 8 // adds the state of data format 7: the traces of evicted replies, and the gaps of live documents
-	beforeHistory    = 7 // adds the state of data format 6: tags, and deadlines of keys
-	beforeTags       = 6 // adds mappings
-	beforeMaps       = 5 // adds tables, receipts, prepared transactions and decisions
-	beforeChanges    = 4 // adds the freeze, and the acks settings of single allocations (custom acks)
-	beforeFreezes    = 3 // adds runs
-	beforeRuns       = 2 // adds leases
-	beforeLeases     = 1 // the first version, which is read but no longer written
+	snapshotVersion  = 10 // adds serials
+	beforeSerials    = 9  // adds no section, and says that the texts of refusals are local (COMPANY7)
+	beforeLocalTexts = 8  // adds the state of data format 7: the traces of evicted replies, and the gaps of live documents
+	beforeHistory    = 7  // adds the state of data format 6: tags, and deadlines of keys
+	beforeTags       = 6  // adds mappings
+	beforeMaps       = 5  // adds tables, receipts, prepared transactions and decisions
+	beforeChanges    = 4  // adds the freeze, and the acks settings of single allocations (custom acks)
+	beforeFreezes    = 3  // adds runs
+	beforeRuns       = 2  // adds leases
+	beforeLeases     = 1  // the first version, which is read but no longer written
 )
 
 // Snapshot is the state of a company at one instant. A field without a comment is a copy of the Company's field of that name.
@@ -44,6 +45,8 @@ type Snapshot struct {
 	runs       ordered.Tree[*run]
 	settled    ordered.Tree[settledSession]
 	lastRun    uint64
+	lastSerial uint64
+	serialTags uint64 // in a heap snapshot, the number of serials that are stored as tags (serial.go)
 	freeze     writeFreeze
 	tags       tags
 	customAcks bool
@@ -90,6 +93,7 @@ func (c *Company) capture() *Snapshot {
 		runs:       ordered.Clone(c.runs),
 		settled:    ordered.Clone(c.settled),
 		lastRun:    c.lastRun,
+		lastSerial: c.lastSerial,
 		freeze:     c.freeze,
 		tags:       c.tags.clone(),
 		customAcks: c.customAcks,
@@ -137,6 +141,7 @@ func (s *Snapshot) ForNewLog() *Snapshot {
 //	from version 8 on: horizon, key and attempt of each client; the evicted replies; the version of each ended transaction; the
 //	    gaps
 //	version 9 has the same sections
+//	from version 10 on: the last serial, after the high-water mark. Each record has its serial after its size
 //	pages by offset: distance from the previous one (at least 1), length without trailing zeros, bytes; then 0
 func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 	return writeFrames(out, func(w *writer) {
@@ -171,6 +176,9 @@ func (s *Snapshot) writeState(w *writer) {
 		s.leader.term, uint64(s.leader.node+1), s.leader.index, // plus 1, so that message.NoNode is 0
 		uint64(s.highWater),
 	)
+	if s.version() > beforeSerials {
+		w.num(s.lastSerial)
+	}
 	w.mark()
 
 	s.writeLinks(w)
@@ -193,7 +201,7 @@ func (s *Snapshot) writeState(w *writer) {
 		s.writeMaps(w)
 	}
 	if s.version() > beforeTags {
-		s.tags.write(w)
+		s.writeTags(w)
 	}
 	if s.version() > beforeHistory {
 		s.writeHistory(w)
@@ -221,8 +229,10 @@ func boolToUint(b bool) uint64 {
 // The cases look for the newest feature in use, and return the version that added it, whose name is that of the feature after it.
 func (s *Snapshot) version() uint64 {
 	switch {
-	case s.evicted != nil && s.localTexts:
+	case s.lastSerial != 0:
 		return snapshotVersion
+	case s.evicted != nil && s.localTexts:
+		return beforeSerials
 	case s.evicted != nil:
 		return beforeLocalTexts
 	case s.tags.last > 0 || s.expires:
@@ -337,6 +347,7 @@ const (
 
 func (s *Snapshot) writeRecords(w *writer) {
 	w.num(uint64(s.records.Len()))
+	withSerials := s.version() > beforeSerials
 	var last uint32
 	ordered.Ascend(s.records, func(r record) bool {
 		if r.mark == unconfirmed {
@@ -348,6 +359,9 @@ func (s *Snapshot) writeRecords(w *writer) {
 		}
 
 		w.num(uint64(r.at-last), r.size)
+		if withSerials {
+			w.num(r.serial)
+		}
 		if r.acks == message.AcksDefault {
 			w.bytes([]byte{kind})
 		} else {

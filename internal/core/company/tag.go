@@ -251,8 +251,9 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		e.Changed = append(e.Changed, c.addr(r.at))
 	}
 
-	// Add the tag to the reply. WithView overwrites all operands, so Size has to be repeated.
-	answer = WithView(answer, message.AllocReply{Size: answer.Size, Tag: p.ID})
+	operands := answer.View().AllocReply()
+	operands.Tag = p.ID
+	answer = WithView(answer, operands)
 	answer.Index = e.index
 
 	// Store the reply where a retry of the original request finds it, unless the client has stopped waiting for it.
@@ -274,7 +275,7 @@ func (c *Company) confirmNamed(e *entry, p pendingTag, r record) Result {
 		Size:   r.size,
 		Data:   []byte(p.Name),
 	}
-	answer := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r), Acks: r.acks}
+	answer := c.allocated(r)
 	if r.isHome { // the allocation spans companies, so a COMMIT has made it
 		request.Op = message.COMMIT
 		request.Value = c.backed(r) // the number of bytes that this company stores itself
@@ -361,9 +362,10 @@ func (s *Snapshot) omitPendingNames() {
 	}
 }
 
-// write encodes the tags for a Raft snapshot, in three lists: the pending and live tags by position, what else the pending ones
-// have, and the ended tags.
-func (t *tags) write(w *writer) {
+// writeTags encodes the tags in three lists: the pending and live tags by position, what else the pending ones have, and the ended
+// tags. In a heap snapshot, the third list has the serials instead (serial.go).
+func (s *Snapshot) writeTags(w *writer) {
+	t := &s.tags
 	writeTag := func(x nameTag) bool {
 		w.num(uint64(x.At), x.ID)
 		w.text(x.Name)
@@ -382,13 +384,16 @@ func (t *tags) write(w *writer) {
 		w.num(uint64(p.At), uint64(p.Wait), boolToUint(p.Receipt))
 	}
 
-	w.num(uint64(len(ended)))
+	w.num(uint64(len(ended)) + s.serialTags)
 	for _, x := range ended {
 		writeTag(x)
 	}
+	if s.serialTags > 0 {
+		ordered.Ascend(s.records, func(r record) bool { return r.serial == 0 || writeTag(serialTag(r)) })
+	}
 }
 
-// loadTags reads what tags.write wrote: the pending and live tags, which of them are pending, and the ended tags. r.num(limit,
+// loadTags reads what writeTags wrote: the pending and live tags, which of them are pending, and the ended tags. r.num(limit,
 // what) reads a number, and fails if it exceeds limit.
 func (c *Company) loadTags(r *reader) {
 	t := &c.tags
@@ -445,7 +450,9 @@ func (c *Company) loadTags(r *reader) {
 		if x.ID <= lastID {
 			r.fail("ended tags are out of order")
 		}
-		t.PutEnded(x)
+		if !c.loadSerialTag(r, x) {
+			t.PutEnded(x)
+		}
 		lastID = x.ID
 	}
 }
