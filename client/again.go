@@ -69,13 +69,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	case reply.Status != message.Done:
 		return r, reply.Err()
 	case m.Op == message.MALLOC || m.Op == message.COMMIT: // COMMIT creates a spanning allocation
-		allocation := message.Allocation{
-			Address: reply.Address,
-			Size:    m.Size,
-			State:   message.Allocated,
-			Blocks:  h.withNodes(reply.Blocks),
-		}
-		return Repeated{Op: message.MALLOC, Allocation: allocation}, nil
+		return Repeated{Op: message.MALLOC, Allocation: h.allocationIn(reply)}, nil
 	}
 	return r, nil
 }

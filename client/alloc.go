@@ -270,13 +270,8 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 	// Update the estimate of the company's free space: first by the size, and then from the reply if that reports it.
 	h.noteAllocated(c, size)
 	h.noteReply(ctx, c, answer, 0)
-	x := message.Allocation{
-		Address: answer.Address,
-		Size:    size,
-		State:   message.Allocated,
-		Blocks:  h.withNodes(answer.Blocks),
-		Acks:    o.Acks,
-	}
+	x := h.allocationIn(answer)
+	x.Acks = o.Acks
 	return x, nil
 }
 
@@ -343,15 +338,10 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 		receiptErr = h.resolveInDoubt(ctx, home, m)
 	}
 
-	a = message.Allocation{
-		Address: answer.Address,
-		Size:    size,
-		State:   message.Allocated,
-		Blocks:  answer.Blocks,
-		Acks:    o.Acks,
-	}
 	// Cache the block list, so that reads and writes go straight to the right companies.
 	h.updateSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
+	a = h.allocationIn(answer)
+	a.Acks = o.Acks
 
 	// The allocation now exists. A participant whose CONFIRM is lost asks the home company for the outcome.
 	wait.Each(a.Blocks[1:], func(b message.Block) error {
@@ -365,7 +355,6 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	for _, b := range a.Blocks {
 		h.noteAllocated(b.Company, b.Size)
 	}
-	a.Blocks = h.withNodes(a.Blocks)
 	return a, false, receiptErr
 }
 
@@ -374,7 +363,7 @@ const abortTimeout = 2 * time.Second
 
 // abort aborts a transaction: first at its home company, so that a commit that is still in flight is refused, and then at the
 // participants. Those that it cannot reach ask the home later. If the transaction turns out to have committed, abort returns the
-// home's reply; otherwise it returns nil.
+// reply that its COMMIT would have got; otherwise it returns nil.
 func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyID, others []message.Block) *message.Message {
 	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), caller{h}, abortTimeout)
 	defer cancel()
@@ -385,7 +374,8 @@ func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyI
 	if err != nil || answer.Status != message.Done {
 		return nil // the outcome is unknown; the participants will ask the home
 	}
-	if answer.OutcomeReply().Committed {
+	if outcome := answer.OutcomeReply(); outcome.Committed {
+		message.Set(answer, message.AllocReply{Size: outcome.Size, Serial: outcome.Serial, Tag: outcome.Tag})
 		return answer
 	}
 
@@ -416,12 +406,12 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	m.Address = a
 	m.Epoch = h.directory().Epoch // this directory may have a name that the company's leader does not know yet
 
-	// If the address came from a name, the company must check that the allocation is still the one that had the name.
-	// It identifies the allocation by its name or, if a is not its start, by the name's tag.
-	named, fromName := byname.From(ctx).At(a)
-	if fromName && named.Address == a {
+	// If the address came from a name or a handle, the company must check that the allocation is still that one. The start of a
+	// named allocation is identified by the name alone, which also serves a name that has no tag.
+	named, _ := byname.From(ctx).At(a)
+	if named.Name != "" && named.Address == a {
 		m.Data = []byte(named.Name)
-	} else if named.Tag != 0 { // a is inside the named allocation, where a new one may start by now
+	} else if named.Checkable() {
 		m.NameChecks = []message.NameCheck{named.NameCheck}
 	}
 

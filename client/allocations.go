@@ -164,6 +164,7 @@ func (h *Heap) decodeRows(id message.CompanyID, answer *message.Message) (rowPag
 	}
 	for i := range page.rows {
 		page.rows[i].Blocks = h.withBehind(h.withNodes(page.rows[i].Blocks))
+		page.rows[i].Handle = h.usable(page.rows[i].Handle)
 	}
 	return page, nil
 }

@@ -272,7 +272,7 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 func accessedBytes(m *message.Message) (n uint64, write, ok bool) {
 	switch m.Op {
 	case message.READ:
-		return m.Size, false, true
+		return m.Size, false, m.Value == 0 // a catch-up read asks about the log
 	case message.WRITE:
 		return uint64(len(m.Data)), true, true
 	case message.CAS, message.ADD:

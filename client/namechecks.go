@@ -10,7 +10,7 @@ import (
 
 // An operation may look up a name and then use the address. If the allocation is freed in between, another one may get that
 // address. This file makes sure that the operation's requests reach the allocation that had the name, or fail (BYNAME1, in
-// package byname). There are three cases:
+// package byname). The same goes for a handle, whose check has a serial in place of the name. There are three cases:
 //
 //   - A request to the allocation's home company carries a message.NameCheck.
 //   - The other companies of a spanning allocation do not know its name. But a request to them, which has the flag PartOf,
@@ -59,17 +59,19 @@ func checksOfElements(lookups *byname.Lookups, m *message.Message) []message.Nam
 // checkSet collects the checks of one request, without duplicates. The zero value is empty.
 type checkSet struct {
 	list []message.NameCheck
-	tags map[uint64]bool // a tag is unique within a company
+	seen map[message.NameCheck]bool
 }
 
 func (s *checkSet) add(check message.NameCheck) {
-	if s.tags[check.Tag] {
+	key := check
+	key.Seen = 0 // a name may have been looked up more than once
+	if s.seen[key] {
 		return
 	}
-	if s.tags == nil {
-		s.tags = map[uint64]bool{}
+	if s.seen == nil {
+		s.seen = map[message.NameCheck]bool{}
 	}
-	s.tags[check.Tag] = true
+	s.seen[key] = true
 	s.list = append(s.list, check)
 }
 

@@ -136,6 +136,7 @@ func (h *Heap) takePreallocated(ctx context.Context, size uint64) (message.Alloc
 		a, ok := h.cfg.Runs.Take(size)
 		if ok {
 			a.Blocks = h.withNodes(a.Blocks)
+			a.Handle = h.usable(a.Handle)
 		}
 		return a, ok
 	}
@@ -185,7 +186,7 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 		case !abandoned:
 			answer <- a // never blocks; a is nil after an error
 		case err == nil && a.Status == message.Done:
-			if !h.prealloc.addLate(h.allocationFromTake(a)) {
+			if !h.prealloc.addLate(h.allocationIn(a)) {
 				h.freeLate(a.Address)
 			}
 		}
@@ -216,7 +217,7 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 		return message.Allocation{}, false
 	}
 	h.prealloc.addRecent(a.Address)
-	return h.allocationFromTake(a), true
+	return h.allocationIn(a), true
 }
 
 // freeLate frees a late block in the background. It does not use background.run, which may block, because the caller delivers the
@@ -232,11 +233,6 @@ func (h *Heap) freeLate(a message.Addr) {
 		_, _ = h.call(ctx, h.cfg.Home, tell, rpc.StatusWait)
 		_ = h.Free(ctx, a) // after an error, the block leaks as it would if the client had crashed
 	})
-}
-
-// allocationFromTake returns the allocation in a reply to TAKE.
-func (h *Heap) allocationFromTake(a *message.Message) message.Allocation {
-	return message.Allocation{Address: a.Address, Size: a.Size, State: message.Allocated, Blocks: h.withNodes(a.Blocks)}
 }
 
 // prepareRunFree makes sure that the company knows of a preallocated block before it is freed. It adds the run's state to the FREE,

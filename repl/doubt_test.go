@@ -155,14 +155,14 @@ func TestTerminalAsksWhenAListingMovesLeader(t *testing.T) {
 		ask := func(string) (string, error) { return answer, nil }
 		s.Ask = ask
 
-		s.SetListedAddress(firstBlock + 4096)
+		s.SetListed(message.Handle{Address: firstBlock + 4096})
 		if said := s.run(command); strings.Contains(said, "A listing") {
 			t.Errorf("after a listing within the company, `%s` said %q, want no question about it", command, said)
 		}
 
 		s = newReferenceShell(t)
 		s.Ask = ask
-		s.SetListedAddress(inNextCompany)
+		s.SetListed(message.Handle{Address: inNextCompany})
 		if said := s.run(command); !strings.Contains(said, question) || !strings.Contains(said, "nothing was changed") {
 			t.Errorf("`%s` said %q, want it to ask %q and to be canceled", command, said, question)
 		}

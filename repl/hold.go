@@ -213,7 +213,7 @@ func (d *Detached) End(s *Shell) (Result, error) {
 	case d.err != nil:
 		s.invalidate(d.claim, "ended without a result")
 	case r == LastAddress:
-		s.SetLastAddress(d.shell.last)
+		s.SetLast(d.shell.last)
 	default:
 		s.SetReference(r)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/command/byname"
 	"dmalloc/message"
 )
 
@@ -13,42 +14,43 @@ import (
 // `_` moves in two ways. The user chooses an address with a command such as `m`. A listing such as `t` also moves `_`, to each row that
 // it prints. The user may overlook that, so the shell remembers the last choice too, and asks before a change if the two differ.
 type lastAddress struct {
-	last    message.Addr // the value of `_`
-	hasLast bool         // `_` has had a value
-	chosen  message.Addr // the address that the user chose last; 0 if there is none, or if `_` has since been unset or in doubt
+	last    message.Handle // the value of `_`
+	hasLast bool           // `_` has had a value
+	chosen  message.Addr   // the address that the user chose last; 0 if there is none, or if `_` has since been unset or in doubt
 
 	chosenCompany message.CompanyID // the company that the user chose or confirmed last; 0 until there is one
 
 	emptyListing string // a listing that has printed no rows since last was set, and so has not moved it; "" if there is none
 }
 
-// SetLastAddress remembers the address that `_` stands for.
-func (s *Shell) SetLastAddress(a message.Addr) {
-	s.SetListedAddress(a)
-	s.chosen = a
+// SetLast remembers the allocation that `_` stands for.
+func (s *Shell) SetLast(h message.Handle) {
+	s.SetListed(h)
+	s.chosen = h.Address
 	s.chosenCompany = s.CurrentCompany()
 }
 
-// SetListedAddress is SetLastAddress for a row of a listing, which the user did not choose.
-func (s *Shell) SetListedAddress(a message.Addr) {
+// SetListed is SetLast for a row of a listing, which the user did not choose.
+func (s *Shell) SetListed(h message.Handle) {
 	if s.inDoubt(LastAddress) { // the listing will end the doubt, but the user's last choice remains unknown
 		s.chosen = 0
 	}
-	s.last = a
+	s.last = h
 	s.hasLast = true
 	s.emptyListing = ""
 	s.SetReference(LastAddress)
 }
 
-// resolveLastAddress returns the address that `_` stands for.
-func (s *Shell) resolveLastAddress() (message.Addr, error) {
+// resolveLastAddress returns the address that `_` stands for. Through it, the command reaches only the allocation that had the
+// address when `_` was set.
+func (s *Shell) resolveLastAddress(c *Call) (message.Addr, error) {
 	if err := s.checkReference(LastAddress); err != nil {
 		return 0, err
 	}
 	if !s.hasLast {
 		return 0, message.Errorf(message.InvalidArgument, "_ is not set yet: it refers to the last address that m, t or d printed")
 	}
-	return s.last, nil
+	return s.last.Address, byname.From(c.Ctx).Hold(s.last)
 }
 
 // IsLastAddress reports whether the word is `_`, without an offset.
@@ -74,18 +76,18 @@ func (s *Shell) confirmLastAddress(cmd Command) error {
 		err = s.confirmDoubtful(c, doubtfulUse{
 			reference: LastAddress,
 			word:      "_",
-			target:    s.last.String(),
-			instead:   "an address or a name (_ was " + s.last.String() + ")",
+			target:    s.last.Address.String(),
+			instead:   "an address or a name (_ was " + s.last.Address.String() + ")",
 		})
 	} else {
-		err = s.Confirm(c, fmt.Sprintf("%s\n`%s` will act on %s.", surprise, cmd.FullName(), s.last))
+		err = s.Confirm(c, fmt.Sprintf("%s\n`%s` will act on %s.", surprise, cmd.FullName(), s.last.Address))
 	}
 	if err != nil {
 		return err
 	}
 
 	// The user has consented, so the address now counts as chosen.
-	s.chosen = s.last
+	s.chosen = s.last.Address
 	s.chosenCompany = s.CurrentCompany()
 	s.emptyListing = ""
 	return nil
@@ -96,7 +98,7 @@ func (s *Shell) listingSurprise() string {
 	switch {
 	case s.emptyListing != "":
 		return "`" + s.emptyListing + "` listed nothing, so _ is still an earlier address."
-	case s.chosen == s.last:
+	case s.chosen == s.last.Address:
 		return ""
 	case s.chosen == 0:
 		return "A listing has set _ to its last row."
@@ -122,3 +124,9 @@ func (c *Command) usesLastAddress() bool {
 	}
 	return false
 }
+
+// SetLastAddress is SetLast for a bare address.
+func (s *Shell) SetLastAddress(a message.Addr) { s.SetLast(message.Handle{Address: a}) }
+
+// SetListedAddress is SetListed for a bare address.
+func (s *Shell) SetListedAddress(a message.Addr) { s.SetListed(message.Handle{Address: a}) }

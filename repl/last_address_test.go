@@ -59,7 +59,7 @@ func TestAsksWhenAListingHasMovedTheLastAddress(t *testing.T) {
 		if tt.answer != "" {
 			s.Ask = func(string) (string, error) { questions++; return tt.answer, nil }
 		}
-		s.SetLastAddress(chosen)
+		s.SetLast(message.Handle{Address: chosen})
 		for line := range strings.SplitSeq(tt.line, "\n") {
 			s.runLine(t.Context(), line)
 		}

@@ -96,7 +96,7 @@ func (s *Shell) resolveNodes(c *Call) (err error) {
 // CurrentCompany returns the company that holds the latest value of `_`, or company 1 if it never had one. A command that acts
 // on the company, rather than showing it, must first call CheckCurrentCompany.
 func (s *Shell) CurrentCompany() message.CompanyID {
-	if id, ok := s.last.Company(); ok && s.hasLast {
+	if id, ok := s.last.Address.Company(); ok && s.hasLast {
 		return id
 	}
 	return defaultCompany

@@ -301,14 +301,14 @@ func ParseSize(w, action string) (uint64, error) {
 }
 
 // ParseAddress parses an address: hexadecimal with 0x, decimal, `_` for the last one printed, or a name, each with an optional
-// offset +N. The offset from a name must stay within its allocation. Every command that accesses memory parses its addresses here.
+// offset +N. The offset from a name or `_` must stay within its allocation. Every command that accesses memory parses its addresses here.
 func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 	base, offset, err := s.parseBaseAndOffset(c, w)
 	if err != nil {
 		return 0, err
 	}
-	if word, _, _ := strings.Cut(w.Text, "+"); message.IsName(word) {
-		// The command's context remembers the allocation that the name has resolved to.
+	if word, _, _ := strings.Cut(w.Text, "+"); message.IsName(word) || word == "_" {
+		// The command's context remembers the allocation that the word has resolved to.
 		if err := byname.From(c.Ctx).CheckOffset(base, offset); err != nil {
 			return 0, err
 		}
@@ -328,7 +328,7 @@ func (s *Shell) parseBaseAndOffset(c *Call, w Word) (message.Addr, uint64, error
 	a, err := message.ParseAddr(base)
 	switch {
 	case base == "_" && !w.Quoted:
-		a, err = s.resolveLastAddress()
+		a, err = s.resolveLastAddress(c)
 	case err != nil && message.IsName(base):
 		a, err = s.resolveName(c, base)
 	}

@@ -120,7 +120,7 @@ func TestAddresses(t *testing.T) {
 	if _, err := s.ParseAddress(callOf(s), Word{Text: "_"}); message.CodeOf(err) != message.InvalidArgument {
 		t.Errorf("_ before anything was printed: %v", err)
 	}
-	s.SetLastAddress(0x500000001000)
+	s.SetLast(message.Handle{Address: 0x500000001000})
 	for in, want := range map[string]message.Addr{"_": 0x500000001000, "_+16": 0x500000001010, "_+4k": 0x500000002000, "_+0x10": 0x500000001010, "0x10+1": 0x11, "16": 16, "0X1f": 31} {
 		if got, err := s.ParseAddress(callOf(s), Word{Text: in}); err != nil || got != want {
 			t.Errorf("%s: %v, %v", in, got, err)

@@ -143,7 +143,7 @@ func TestLastAddressSurvivesOtherFailures(t *testing.T) {
 	for _, listing := range []string{"t", "t 5", "d net"} {
 		s := newReferenceShell(t)
 		s.run("f _; " + listing)
-		if a, err := s.resolveLastAddress(); a != firstBlock {
+		if a, err := s.resolveLastAddress(&Call{Ctx: t.Context()}); a != firstBlock {
 			t.Errorf("after `%s` on an empty heap, _ is %s (%v), want %s", listing, a, err, firstBlock)
 		}
 	}
@@ -166,7 +166,7 @@ func TestCommandsDeclareThatTheySetTheLastAddress(t *testing.T) {
 				s.Options.Control = nil // no example needs to start or break nodes for this
 				s.run("m 1")
 				s.run(example)
-				if _, err := s.resolveLastAddress(); err == nil {
+				if _, err := s.resolveLastAddress(&Call{Ctx: t.Context()}); err == nil {
 					t.Errorf("`%s` has set _, want its command to have a Sets function", example)
 				}
 			})

@@ -1,6 +1,7 @@
 package batches
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -68,12 +69,26 @@ const maxBatchedSize = 1 << 20
 
 // MallocBatch makes a zero-filled allocation of each size, and returns their addresses. Those of failed elements are 0.
 func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]message.Addr, error) {
+	handles, err := bc.MallocHandles(ctx, sizes)
+	if handles == nil {
+		return nil, err
+	}
+	addresses := make([]message.Addr, len(handles))
+	for i, h := range handles {
+		addresses[i] = h.Address
+	}
+	return addresses, err
+}
+
+// MallocHandles is MallocBatch that returns handles. They have no serials until the cluster has message.SerialsFormat.
+func (bc BatchClient) MallocHandles(ctx context.Context, sizes []uint64) ([]message.Handle, error) {
 	b, err := batch.Begin(ctx, bc.backend, len(sizes)) // under an idempotency key, b has a client ID for this batch
 	if err != nil {
 		return nil, err
 	}
 
-	addresses := make([]message.Addr, len(sizes))
+	handles := make([]message.Handle, len(sizes))
+	var serial uint64 // of the last reply. Requests do not overlap, because each Send has elements for only one
 	// Unlike an address, a size does not determine a company. The loop at the end chooses one before each Send, and Element reads
 	// that choice from this variable.
 	var company message.CompanyID
@@ -87,23 +102,29 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 			}
 			return batch.Target{Company: company}, nil
 		},
-		Do: allocate,
+		Do: func(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
+			reply, err := allocate(ctx, b, company, m)
+			if err == nil && b.Directory().Format() >= message.SerialsFormat {
+				serial = cmp.Or(reply.Token, message.UnstampedSerial(reply.Index))
+			}
+			return reply, err
+		},
 		// The allocations of one run are adjacent, and the reply has only the address of the first.
 		Applied: func(run []int, address uint64) {
 			for _, i := range run {
-				addresses[i] = message.Addr(address)
-				byname.From(ctx).ForgetRange(addresses[i], sizes[i]) // a name that was looked up there belongs to a freed allocation
+				handles[i] = message.Handle{Address: message.Addr(address), Size: sizes[i], Serial: serial}
+				byname.From(ctx).ForgetRange(handles[i].Address, sizes[i]) // a name that was looked up there belongs to a freed allocation
 				address += block.Footprint(sizes[i])
 			}
 		},
 		Single: func(ctx context.Context, b Backend, i int) error {
 			a, err := b.Malloc(ctx, sizes[i])
-			addresses[i] = a.Address
+			handles[i] = a.HandleOrAddress()
 			return err
 		},
 	}
 
-	return addresses, p.RunWith(ctx, b, func(ctx context.Context) {
+	return handles, p.RunWith(ctx, b, func(ctx context.Context) {
 		for pending := range slices.Chunk(batch.All(len(sizes)), message.MaxElements) { // pending holds indexes into sizes
 			// Offer the pending elements to one company after another. Each allocates what it can, and skips the rest. The loop
 			// ends in one of three ways:

@@ -38,7 +38,7 @@ func (nc NameClient) Name(ctx context.Context, name string, a message.Addr) erro
 	if err := message.CheckName(name); err != nil {
 		return err
 	}
-	if named, ok := byname.From(ctx).Checkable(a); ok { // this command got a by looking up another name
+	if named, _ := byname.From(ctx).At(a); named.Tag != 0 { // this command got a by looking up another name
 		return rename(named, name, a) // answers without a request
 	}
 	const remove = false
@@ -76,6 +76,8 @@ func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error 
 	if remove {
 		m.Value = message.NameRemove
 		byname.From(ctx).ForgetName(n.Name)
+	} else if handle, _ := byname.From(ctx).At(n.Address); handle.Serial != 0 {
+		m.NameChecks = []message.NameCheck{handle.NameCheck}
 	}
 	return nc.b.Commit(ctx, m)
 }

@@ -1,7 +1,6 @@
 package lessons
 
 import (
-	"crypto/rand"
 	"fmt"
 
 	"dmalloc/client"
@@ -9,17 +8,8 @@ import (
 	"dmalloc/repl"
 )
 
-// block is the allocation that the common setup has made. Its address and size do not identify it: if the student frees it, the
-// next `m 100` gets the same ones. The lesson therefore writes a random mark at its end, which a new allocation does not have.
-//
-// A name would serve too, but the cluster completes a name with entries of its own, which could arrive in the middle of a step.
-type block struct {
-	address message.Addr
-	mark    client.TxCheck
-}
-
-// markBlock makes the allocation at `_`, which the setup has just made, the lesson's block.
-func (p *player) markBlock() error {
+// adoptBlock makes the allocation at `_`, which the setup has just made, the lesson's block.
+func (p *player) adoptBlock() error {
 	address, err := p.s.ParseAddress(p.c, repl.Word{Text: "_"})
 	if err != nil {
 		return err
@@ -32,13 +22,7 @@ func (p *player) markBlock() error {
 		return fmt.Errorf("cannot look up the lesson's block: %w", err)
 	}
 
-	text := []byte("lesson " + rand.Text())
-	end := address + message.Addr(allocation.Size)
-	mark := client.TxCheck{Address: end - message.Addr(len(text)), Data: text}
-	p.block = &block{address: address, mark: mark}
-	if _, err := p.s.Heap.Write(ctx, mark.Data, mark.Address); err != nil {
-		return fmt.Errorf("cannot mark the lesson's block: %w", err)
-	}
+	p.block = new(allocation.HandleOrAddress())
 	return nil
 }
 
@@ -47,20 +31,19 @@ func (p *player) markBlock() error {
 func (p *player) freeBlock() {
 	b := p.block
 	p.block = nil
-	if b == nil {
+	if b == nil || b.Serial == 0 {
 		return
 	}
 
 	ctx, cancel := p.c.RequestContext()
 	defer cancel()
-	names, err := p.s.Heap.NamesOf(ctx, []message.Addr{b.address})
-	if err != nil || names[b.address] != "" { // by naming it, the student has taken it over
+	names, err := p.s.Heap.NamesOf(ctx, []message.Addr{b.Address})
+	if err != nil || names[b.Address] != "" { // by naming it, the student has taken it over
 		return
 	}
 
-	// The transaction fails if the mark is gone.
-	_, _, _ = p.heap().Transact(ctx, client.Transaction{
-		If: []client.TxCheck{b.mark},
-		Do: []client.TxChange{{Kind: client.TxFree, Address: b.address}},
-	})
+	// If the student has freed the block, the handle keeps this from freeing one that has taken its address.
+	if ctx, err := client.WithHandles(ctx, *b); err == nil {
+		_ = p.s.Heap.Free(ctx, b.Address)
+	}
 }

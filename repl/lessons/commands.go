@@ -59,11 +59,11 @@ func (p *player) heap() Heap { return p.s.Options.Heap.(Heap) }
 
 // progress is where the student of one shell is.
 type progress struct {
-	lesson  *lesson.Lesson // nil before the first lesson
-	shown   int            // how many of its steps have been completed
-	current int            // the number of the step that the student has asked for last; above shown if that did not complete
-	scene   string         // the state that those steps have left (see currentScene); "" if it is unknown
-	block   *block         // what `_` means in a step; nil if there is none
+	lesson  *lesson.Lesson  // nil before the first lesson
+	shown   int             // how many of its steps have been completed
+	current int             // the number of the step that the student has asked for last; above shown if that did not complete
+	scene   string          // the state that those steps have left (see currentScene); "" if it is unknown
+	block   *message.Handle // what `_` means in a step; nil if there is none
 }
 
 // progressState holds a shell's progress under its only key, "".

@@ -123,7 +123,7 @@ func (p *player) runCommand(command lesson.Command, files *scratchFiles, otherRo
 	}
 
 	if p.block != nil {
-		p.s.SetLastAddress(p.block.address) // the student's commands may have moved `_`
+		p.s.SetLast(*p.block) // the student's commands may have moved `_`
 	}
 
 	repeating, cancel := context.WithTimeout(p.c.Ctx, repeatLimit)

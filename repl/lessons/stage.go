@@ -171,7 +171,7 @@ func (p *player) replay() error {
 	if err := p.runQuietly(p.course.Setup); err != nil {
 		return err
 	}
-	if err := p.markBlock(); err != nil {
+	if err := p.adoptBlock(); err != nil {
 		return err
 	}
 	if err := p.awaitAgreement(); err != nil {

@@ -116,7 +116,7 @@ func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	s.SetLastAddress(a.Address)
+	s.SetLast(a.HandleOrAddress())
 	r := repl.Result{
 		Text:   a.Address.String() + "\n",
 		Fields: []repl.Field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}},
@@ -492,8 +492,9 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			bytes += a.Size
 			a.Blocks = format.Blocks(a.Allocation)
 			row := allocationRow{Allocation: a.Allocation, Name: a.Name, old: a.Old != nil}
-			if !row.old || atPrompt { // in a script, `_` must not stand for an allocation that may be gone
-				s.SetListedAddress(a.Address)
+			row.Handle = message.Handle{} // only `_` needs it
+			if !row.old || atPrompt {     // in a script, `_` must not stand for an allocation that may be gone
+				s.SetListed(a.HandleOrAddress())
 			}
 			if !row.old {
 				leasesErr = cmp.Or(leasesErr, leases.check(a.Allocation)) // keeps the first reason why leases may be missing

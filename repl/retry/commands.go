@@ -61,7 +61,7 @@ func again(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	// Any other request was an allocation.
 	a := x.Allocation
-	s.SetLastAddress(a.Address)
+	s.SetLast(a.HandleOrAddress())
 	return repl.Result{
 		Text:   a.Address.String() + "\n",
 		Fields: []repl.Field{{"address", a.Address}, {"size", a.Size}, {"blocks", format.Blocks(a)}},

@@ -124,7 +124,11 @@ func mapMemory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	s.SetLastAddress(m.Address)
+	x, err := s.Heap.Lookup(c.Ctx, m.Address) // for its handle
+	if err != nil {
+		return repl.Result{}, err
+	}
+	s.SetLast(x.HandleOrAddress())
 	return repl.Result{
 		Text:   m.Address.String() + "\n",
 		Fields: []repl.Field{{"name", m.Name}, {"address", m.Address}, {"size", m.Size}},

@@ -1,22 +1,23 @@
 package byname
 
 import (
+	"cmp"
 	"context"
-	"slices"
-	"sort"
+	"math"
 	"sync"
 	"sync/atomic"
 
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 
-// Lookups records the name lookups of one operation. It is safe for concurrent use.
+// Lookups records the name lookups and the handles of one operation. It is safe for concurrent use.
 type Lookups struct {
 	fence atomic.Uint64 // identifies the last restore before the first lookup (Directory.Fence)
 
 	mu         sync.Mutex
-	references []message.Reference // by address (BYNAME2)
-	displaced  string              // a name whose addresses a later lookup found in another allocation
+	references ordered.Tree[message.Reference] // by address (BYNAME2); nil while there are none
+	displaced  string                          // a name whose addresses a later lookup found in another allocation
 }
 
 type contextKey struct{}
@@ -57,12 +58,28 @@ func end(r message.Reference) message.Addr {
 	return r.Address + message.Addr(max(r.Size, 1))
 }
 
-// overlapping returns the index range [i, j) of the references that overlap the addresses [from, to).
-func (l *Lookups) overlapping(from, to message.Addr) (i, j int) {
-	all := l.references
-	i = sort.Search(len(all), func(i int) bool { return end(all[i]) > from })
-	j = sort.Search(len(all), func(i int) bool { return all[i].Address >= to })
-	return i, j
+// ends orders references by their ends. They do not overlap, so that is also the order of their addresses.
+func ends(a, b message.Reference) bool { return end(a) < end(b) }
+
+// overlapping returns the references that overlap the addresses [from, to).
+func (l *Lookups) overlapping(from, to message.Addr) (all []message.Reference) {
+	if l.references == nil {
+		return nil
+	}
+	ordered.AscendFrom(l.references, message.Reference{NameCheck: message.NameCheck{Address: from}}, func(r message.Reference) bool {
+		if r.Address < to {
+			all = append(all, r)
+		}
+		return r.Address < to
+	})
+	return all
+}
+
+func (l *Lookups) insert(r message.Reference) {
+	if l.references == nil {
+		l.references = ordered.New(ends)
+	}
+	l.references.ReplaceOrInsert(r)
 }
 
 // Add records the result of a lookup. It replaces the references that it overlaps.
@@ -73,14 +90,50 @@ func (l *Lookups) Add(r message.Reference) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	i, j := l.overlapping(r.Address, end(r))
-	for _, old := range l.references[i:j] {
+	for _, old := range l.overlapping(r.Address, end(r)) {
+		if old.Serial != 0 && r.Serial == 0 {
+			l.addToHandle(old, r)
+			return
+		}
 		reallocated := old.Tag != r.Tag && old.Tag != 0 && r.Tag != 0 // 0 means that the tag is unknown
 		if old.Name != r.Name || reallocated {
 			l.displaced = old.Name
 		}
+		l.references.Delete(old)
 	}
-	l.references = slices.Replace(l.references, i, j, r)
+	l.insert(r)
+}
+
+// addToHandle records a lookup that has found the addresses of a handle, whose check stays. The handle is older than the
+// lookup. So if its check passes, its allocation existed at the lookup, and is the one that had the name.
+func (l *Lookups) addToHandle(handle, r message.Reference) {
+	if handle.Address != r.Address || r.Size > handle.Size {
+		l.displaced = r.Name
+	}
+}
+
+// Hold records a handle. It fails if the operation already refers to another allocation at these addresses. A handle without a
+// serial is only an address, and is not recorded.
+func (l *Lookups) Hold(h message.Handle) error {
+	if l == nil || h.Serial == 0 {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	r := h.Reference()
+	for _, old := range l.overlapping(r.Address, end(r)) {
+		// A handle takes the place of a name at the same addresses, for the reason that addToHandle gives.
+		sameName := old.Serial == 0 && old.Size <= r.Size
+		if old.Address != r.Address || (old.Serial != r.Serial && !sameName) {
+			return message.Errorf(message.NotAllocated,
+				"the request refers to two allocations at %s, so one of them no longer exists; nothing was changed; leave out the one that was freed",
+				max(old.Address, r.Address))
+		}
+		l.references.Delete(old)
+	}
+	l.insert(r)
+	return nil
 }
 
 // Displaced returns an error if two lookups have found different allocations at the same address. An operation that looks up
@@ -100,7 +153,7 @@ func (l *Lookups) Displaced() error {
 		message.Quote(l.displaced))
 }
 
-// ForgetRange drops the references to size bytes at a, which the operation has just allocated for itself.
+// ForgetRange drops the names of size bytes at a, which the operation has just allocated for itself.
 func (l *Lookups) ForgetRange(a message.Addr, size uint64) {
 	if l == nil {
 		return
@@ -108,8 +161,11 @@ func (l *Lookups) ForgetRange(a message.Addr, size uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	i, j := l.overlapping(a, a+message.Addr(size))
-	l.references = slices.Delete(l.references, i, j)
+	for _, r := range l.overlapping(a, a+message.Addr(size)) {
+		if r.Serial == 0 { // a handle stays, because it must not come to stand for the new allocation
+			l.references.Delete(r)
+		}
+	}
 }
 
 // ForgetName drops the references of a name that the operation has just removed. The allocation remains accessible by address.
@@ -120,7 +176,11 @@ func (l *Lookups) ForgetName(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.references = slices.DeleteFunc(l.references, func(r message.Reference) bool { return r.Name == name })
+	for _, r := range l.overlapping(0, math.MaxUint64) {
+		if r.Name == name {
+			l.references.Delete(r)
+		}
+	}
 }
 
 // At returns the reference whose range contains a.
@@ -131,17 +191,17 @@ func (l *Lookups) At(a message.Addr) (message.Reference, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	i, j := l.overlapping(a, a+1)
-	if i >= j {
+	found := l.overlapping(a, a+1)
+	if len(found) == 0 {
 		return message.Reference{}, false
 	}
-	return l.references[i], true
+	return found[0], true
 }
 
-// Checkable is At for a reference that a company can check, which is one with a tag.
+// Checkable is At for a reference that a company can check.
 func (l *Lookups) Checkable(a message.Addr) (message.Reference, bool) {
 	r, _ := l.At(a)
-	return r, r.Tag != 0
+	return r, r.Checkable()
 }
 
 // Empty reports whether there are no references.
@@ -151,10 +211,11 @@ func (l *Lookups) Empty() bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.references) == 0
+	return l.references == nil || l.references.Len() == 0
 }
 
-// CheckOffset refuses NAME+offset if it lies beyond the name's allocation, where another one may be. base is the name's address.
+// CheckOffset refuses an offset from a name or a handle if it lies beyond that allocation, where another one may be. base is the
+// allocation's address.
 func (l *Lookups) CheckOffset(base message.Addr, offset uint64) error {
 	r, ok := l.Checkable(base)
 	if !ok || offset < r.Size {
@@ -162,5 +223,5 @@ func (l *Lookups) CheckOffset(base message.Addr, offset uint64) error {
 	}
 	return message.Errorf(message.NotAllocated,
 		"%s+%d is beyond the end of that allocation, which has %s; nothing was changed; use an offset below %d",
-		r.Name, offset, message.SizeText(r.Size), r.Size)
+		cmp.Or(r.Name, r.Address.String()), offset, message.SizeText(r.Size), r.Size)
 }

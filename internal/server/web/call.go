@@ -247,8 +247,12 @@ func Bind[H any](c *Call, arguments ...any) (h H, err error) {
 // Classify returns the status, code and message with which the server would report err.
 func (c *Call) Classify(err error) *StatusError { return c.s.classify(err) }
 
-// ResolveAddress resolves an address or the name of an allocation. Every heap address in a path, a query or a body goes through it.
+// ResolveAddress resolves an address, the name of an allocation, or a handle with an optional +OFFSET. Every heap address in a
+// path, a query or a body goes through it.
 func (c *Call) ResolveAddress(word string) (message.Addr, error) {
+	if message.IsHandle(word) {
+		return c.resolveHandle(word)
+	}
 	a, err := message.ParseAddr(word)
 	if err == nil || !message.IsName(word) {
 		return a, err
@@ -268,8 +272,24 @@ func (c *Call) ResolveAddress(word string) (message.Addr, error) {
 	return named, byname.From(ctx).Displaced()
 }
 
-// NameOffset returns the address of NAME+offset, given the address that ResolveAddress returned for the name. It refuses an
-// offset beyond the end of that allocation.
+// resolveHandle makes the request's accesses to the handle's addresses carry its serial.
+func (c *Call) resolveHandle(word string) (message.Addr, error) {
+	base, offset, err := input.CutOffset(word)
+	if err != nil {
+		return 0, err
+	}
+	var h message.Handle
+	if err := h.UnmarshalText([]byte(base)); err != nil {
+		return 0, err
+	}
+	if err := byname.From(c.R.Context()).Hold(h); err != nil {
+		return 0, err
+	}
+	return c.NameOffset(h.Address, offset)
+}
+
+// NameOffset returns the address of NAME+offset, given the address that ResolveAddress returned for the name or handle. It refuses
+// an offset beyond the end of that allocation.
 func (c *Call) NameOffset(named message.Addr, offset uint64) (message.Addr, error) {
 	if err := byname.From(c.R.Context()).CheckOffset(named, offset); err != nil {
 		return 0, err

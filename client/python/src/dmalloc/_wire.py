@@ -22,6 +22,13 @@ Buffer: TypeAlias = Any
 _UNRESERVED = re.compile(r"[A-Za-z0-9_.~-]*")
 
 
+def location(address: int, handle: str | None) -> str:
+    """Return the word for an address in a request. With its block's handle, it reaches no other allocation."""
+    if handle is None:
+        return hex(address)
+    return f"{handle}+{address - int(handle.partition('.')[0], 16)}"
+
+
 def utf8(text: str) -> bytes:
     if not isinstance(text, str):
         raise TypeError(f"expected str, not {type(text).__name__}")

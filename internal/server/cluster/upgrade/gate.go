@@ -21,6 +21,9 @@ func (s *Service) Allows(m *message.Message, reply service.Reply) bool {
 		return false
 	}
 	needed := m.Op.Spec().Format
+	if m.ChecksSerial() {
+		needed = max(needed, message.SerialsFormat)
+	}
 	if needed <= message.PreviousFormat || needed <= s.host.Directory().Format() { // UPGRADE2
 		return true
 	}

@@ -114,7 +114,9 @@ func Set(
 	request *message.Message,
 	n message.Name,
 ) (*message.Message, error) {
-	return issue(ctx, c, d, numberedAs(request, message.TAG, message.TagIssue), n)
+	m := numberedAs(request, message.TAG, message.TagIssue)
+	m.NameChecks = request.NameChecks
+	return issue(ctx, c, d, m, n)
 }
 
 // Remove serves a client's request to remove a name. The directory selects the entry, and the company then ends its tag. Both store

@@ -129,6 +129,7 @@ func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 		Size:    size,
 		State:   message.Allocated,
 		Blocks:  []message.Block{{Address: out.Address, Size: size, Company: out.Company, Behind: out.Address}},
+		Handle:  message.Handle{Address: out.Address, Size: size, Serial: out.Number},
 	}, true
 }
 
@@ -451,8 +452,8 @@ func (s *Allocator) handleTake(m *message.Message, reply func(*message.Message))
 	}
 	a := m.Answer(message.Done, "")
 	a.Address = x.Address
-	a.Size = x.Size
 	a.Blocks = x.Blocks
+	message.Set(a, message.AllocReply{Size: x.Size, Serial: x.Handle.Serial})
 	reply(a)
 }
 

@@ -47,6 +47,7 @@ type Holder struct {
 	stopping atomic.Bool   // no more leases are acquired
 	dedup    dedupTable    // recognizes retries of absorbed writes
 	losses   losses        // absorbed writes that were lost, or that a crash would lose
+	serials  confirmedSerials
 
 	// maxIndex is the highest log index seen in a response, by company. An entry at or below it was applied before any request
 	// that is sent now, which lets writeThroughOnce recognize the stored response to an earlier attempt.
@@ -303,6 +304,8 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	if a.Status != message.Done {
 		return relayResponse(m, a), nil
 	}
+
+	h.serials.remember(q.NameChecks, a.Token)
 
 	// Install the lease in the cache. It may be unusable already, for example because it has expired or was revoked on the way.
 	l := message.Lease{

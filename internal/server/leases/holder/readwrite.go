@@ -31,8 +31,8 @@ import (
 // the usual path through Host.Submit.
 func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 	// The cache is of no use for a READ of an invalid size, or if the node has no lease at all. A READ with a token is a holder's
-	// request to the leader.
-	if m.Token != 0 || m.Size == 0 || m.Size > message.MaxData || !h.cache.Any() {
+	// request to the leader. One with a Value is a catch-up read, which asks about the log.
+	if m.Token != 0 || m.Value != 0 || m.Size == 0 || m.Size > message.MaxData || !h.cache.Any() {
 		m.Flags &^= message.WriteBack
 		h.host.Submit(m, reply)
 		return
@@ -46,6 +46,7 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 	maySeeDirty := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack // without write-back, nothing is ever dirty
 	m.Flags &^= message.WriteBack
 	mustHideDirty := func() bool { return !maySeeDirty && h.cache.Unwritten(m.Address, m.Size) > 0 }
+	h.serials.recall(m)
 	a := h.readCached(m)
 	if mustHideDirty() {
 		h.host.Submit(m, reply)
@@ -63,6 +64,7 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
+		h.confirmSerials(ctx, m, f.Token)
 		if code := h.fill(ctx, m.Company, f); code == message.Done {
 			if a := h.readCached(m); a != nil && !mustHideDirty() {
 				return a
@@ -221,6 +223,8 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 	since := h.cfg.Stall.Now() // to detect a stall of the process between now and the sending
 	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
 		if mayAbsorb && l.WriteBack {
+			h.serials.recall(m)
+			h.confirmSerials(ctx, m, l.Token)
 			if a := h.absorb(ctx, m, l); a != nil {
 				return a
 			}

@@ -46,6 +46,7 @@ type batch struct {
 type batchName struct {
 	address message.Addr
 	err     error
+	final   bool // err follows from the request alone, so every retry gets it too
 }
 
 // nameUse is an element whose address is an offset from a name.
@@ -133,6 +134,14 @@ func (b *batch) address(members input.Members) (message.Addr, error) {
 	if err != nil {
 		return 0, err
 	}
+	if message.IsHandle(word) {
+		a, err := b.c.ResolveAddress(word)
+		if message.CodeOf(err) == message.NotAllocated { // the handle is well-formed, so only this element fails
+			b.uses = append(b.uses, nameUse{b.length, &batchName{err: err, final: true}})
+			return 0, nil
+		}
+		return a, err
+	}
 	base, offset, err := input.CutOffset(word)
 	if err != nil {
 		return 0, err
@@ -168,7 +177,7 @@ func (b *batch) address(members input.Members) (message.Addr, error) {
 // may be left out only for a reason that a retry finds too. A lookup that finds the name, or finds that it does not exist, is
 // stored for retries. Any other outcome, such as a timeout, is not stored, and therefore fails the whole request.
 func resolveNames[E any](ctx context.Context, b *batch, all []E, address func(*E) *message.Addr) ([]E, error) {
-	if len(b.names) == 0 {
+	if len(b.uses) == 0 {
 		return all, nil
 	}
 
@@ -179,7 +188,7 @@ func resolveNames[E any](ctx context.Context, b *batch, all []E, address func(*E
 		err := use.name.err
 		if err == nil {
 			*a, err = b.c.NameOffset(use.name.address, uint64(*a))
-		} else if message.CodeOf(err) != message.InvalidArgument { // the code for a name that does not exist
+		} else if !use.name.final && message.CodeOf(err) != message.InvalidArgument { // the code for a name that does not exist
 			return nil, err
 		}
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 
 // Heap is what these routes need of the node's client. If only some elements fail, the error is a *client.BatchError.
 type Heap interface {
-	MallocBatch(ctx context.Context, sizes []uint64) ([]message.Addr, error)
+	MallocHandles(ctx context.Context, sizes []uint64) ([]message.Handle, error)
 	FreeBatch(ctx context.Context, addresses []message.Addr) error
 	WriteBatch(ctx context.Context, writes []client.Range) error
 	ReadBatch(ctx context.Context, reads []client.Range) error

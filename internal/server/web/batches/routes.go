@@ -31,7 +31,7 @@ var (
 		Name:     "address",
 		Kind:     input.Address,
 		Required: true,
-		About:    "a heap address or an allocation name; append +N for an offset of N bytes",
+		About:    "a heap address, an allocation name or a handle; append +N for an offset of N bytes",
 	}
 	batchSize = input.Field{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"}
 	batchKey  = input.Field{
@@ -64,7 +64,8 @@ type (
 	}
 	mallocElement struct {
 		elementResult
-		Address message.Addr `json:"address,omitempty"`
+		Address message.Addr   `json:"address,omitempty"`
+		Handle  message.Handle `json:"handle,omitzero"`
 	}
 	readElement struct {
 		elementResult
@@ -238,10 +239,13 @@ func mallocBatch(c *web.Call) error {
 
 	ctx, cancel := c.Context()
 	defer cancel()
-	addresses, err := b.heap.MallocBatch(ctx, sizes)
+	handles, err := b.heap.MallocHandles(ctx, sizes)
 	return b.respond(err, noData, func(out []byte, i int) []byte {
 		out = append(out, `"address":"0x`...)
-		out = strconv.AppendUint(out, uint64(addresses[i]), 16)
+		out = strconv.AppendUint(out, uint64(handles[i].Address), 16)
+		if handles[i].Serial != 0 {
+			out, _ = handles[i].AppendText(append(out, `","handle":"`...)) // it cannot fail
+		}
 		return append(out, '"')
 	})
 }

@@ -24,6 +24,7 @@ type mallocResult struct {
 	Blocks  []message.Block `json:"blocks"`
 	Name    string          `json:"name,omitempty"`
 	Acks    message.Acks    `json:"acks,omitempty"`
+	Handle  message.Handle  `json:"handle,omitzero"`
 }
 
 // makeBlockResult is the response to makeBlock.
@@ -189,6 +190,7 @@ func malloc(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (mallocR
 		Blocks:  nonNilBlocks(x.Blocks),
 		Name:    in.Name,
 		Acks:    in.Acks,
+		Handle:  x.Handle,
 	}, nil
 }
 
@@ -201,6 +203,7 @@ func makeBlock(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (make
 		Blocks:  nonNilBlocks(x.Blocks),
 		Name:    in.Name,
 		Acks:    x.Acks,
+		Handle:  x.Handle,
 	}
 	return makeBlockResult{result, created}, err
 }

@@ -163,15 +163,15 @@ export class Stepper {
     }
   }
 
-  /** Returns the address of the page's allocation in the company. It makes one if there is none. */
+  /** Returns the handle of the page's allocation in the company. It makes one if there is none. */
   async block() {
     const company = this.company;
     for (let i = 0; i < mostAllocations && !this.blocks.has(company); i++) {
-      const { address, blocks } = await this.change("POST", "v1/malloc", { size: 8 });
+      const { address, handle = address, blocks } = await this.change("POST", "v1/malloc", { size: 8 });
       if (blocks[0].company === company) {
-        this.blocks.set(company, address);
+        this.blocks.set(company, handle);
       } else {
-        await this.ask("DELETE", `v1/allocations/${address}`);
+        await this.ask("DELETE", `v1/allocations/${handle}`);
       }
     }
     return this.blocks.get(company) ?? Promise.reject(new Error("no new allocation went to this company"));
@@ -180,15 +180,19 @@ export class Stepper {
   /** Writes the next number. It does not wait in the queue of clicks, because those decide it. */
   async write() {
     const value = ++this.written;
+    const company = this.company;
     const status = byId("raft-written");
     this.writes++;
     say(status, `An allocation for the write of ${value} is pending.`);
     try {
-      const address = await this.block();
+      const handle = await this.block();
       say(status, `The write of ${value} is pending.`);
-      await this.change("PUT", `v1/memory/${address}`, value);
+      await this.change("PUT", `v1/memory/${handle}`, value);
       say(status, `The write of ${value} has succeeded.`);
     } catch (error) {
+      if (error instanceof Refusal && error.status === 404) {
+        this.blocks.delete(company); // somebody has freed it, so the next write allocates again
+      }
       say(status, `The write of ${value} got no confirmation.`);
       this.tell(/** @type {Error} */ (error).message);
     }
