@@ -27,6 +27,7 @@ func (n *Node) receive(_ context.Context, from transport.Peer, m *message.Messag
 		return
 	}
 	m.Caller = from.Caller // the sender's identity comes from its connection, not from the message
+	n.noteChangeByOthers(from.Role, m)
 
 	// A reply passes these from the last to the first.
 	reply = n.withReplyLoss(m, reply)     // drops it under the injected fault `drop replies`
@@ -34,6 +35,17 @@ func (n *Node) receive(_ context.Context, from transport.Peer, m *message.Messag
 	reply = n.audit.Watch(from, m, reply) // logs the outcome of an administrative request
 
 	n.handleRemote(from.Role, m, reply) // checks the sender, merges copies of a running request, and calls Handle
+}
+
+// noteChangeByOthers records that a client other than the launcher asks to change data. openWeb does the same for HTTP.
+func (n *Node) noteChangeByOthers(sender transport.Role, m *message.Message) {
+	if n.changedByOthers.Load() || sender == transport.RoleNode || sender == transport.RoleLauncher {
+		return
+	}
+	// Needs takes every REGPUT for the write-back of a read, but a register write consists of the same messages.
+	if m.Op == message.REGPUT || m.Needs() == message.ReadWrite {
+		n.changedByOthers.Store(true)
+	}
 }
 
 // requestPaths declares the stages of the requests for the heap and for tables. Handle calls these chains. Each ends in route, which
@@ -68,6 +80,11 @@ func (n *Node) requestPaths(locks *lockqueue.Queue, moves *rebalance.Service) se
 	lookup := n.documents.ServeRead // answers for a live document from memory, and passes all other reads to route
 	gather := n.documents.Batch     // as above, for many reads in one message
 
+	// Validating checks, or asking about a transaction.
+	look := service.Chain(
+		n.noteRenewal, // keeps the reservations of an interactive transaction
+	).Then(lookup)
+
 	return service.Service{Name: "paths", Handlers: map[message.Op]service.Handler{
 		message.MALLOC: allocate,
 		message.COMMIT: allocate, // of an allocation that spans companies
@@ -84,7 +101,7 @@ func (n *Node) requestPaths(locks *lockqueue.Queue, moves *rebalance.Service) se
 		message.BATCH:          batch,
 
 		message.GET:     lookup,
-		message.LOOK:    lookup,
+		message.LOOK:    look,
 		message.SCAN:    lookup,
 		message.REFRESH: lookup,
 		message.GATHER:  gather,

@@ -3,6 +3,7 @@ package node
 import (
 	"sync"
 
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
@@ -40,4 +41,17 @@ func (r *renewals) take(c message.CompanyID) map[message.ClientID]bool {
 	renewed := r.clients[c]
 	delete(r.clients, c)
 	return renewed
+}
+
+// noteRenewal is the stage of LOOK that records a renewal, for resolveTransactions. A node that does not lead the company
+// redirects the request, so it need not record it.
+func (n *Node) noteRenewal(next service.Handler) service.Handler {
+	return func(m *message.Message, reply service.Reply) {
+		if m.Txn.Renewable() {
+			if r := n.owners.Replica(m.Company); r != nil && r.Leads() {
+				n.renewals.add(r.ID, m.Txn.Client)
+			}
+		}
+		next(m, reply)
+	}
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -21,8 +20,9 @@ const (
 	resolveTimeout = time.Second     // for all transactions of one company in one tick, because other companies wait
 )
 
-// resolveTransactions completes or aborts the transactions of a company that have been unfinished for resolveAfter. due holds
-// the time at which each transaction is due, and the caller passes the result as due at the next tick.
+// resolveTransactions completes or aborts the transactions of a company that have been unfinished for resolveAfter, or
+// whose renewable reservation has lapsed. due holds the time at which each transaction is due, and the caller passes the result as
+// due at the next tick.
 //
 // One transaction can use up the time of a whole tick: its home (the company that coordinates it) may be down, or it may wait for
 // another transaction. So the one that has been due for longest goes first, and an attempt moves it to the end of that order.
@@ -36,15 +36,24 @@ func (n *Node) resolveTransactions(
 			all = h.Pending()
 		}
 	})
+	renewed := n.renewals.take(r.ID)
 	if len(all) == 0 {
 		return nil
 	}
 
-	// A known transaction keeps its time, and a new one is due after resolveAfter. Finished ones drop out of the map.
+	// A known transaction keeps its time, unless its client has renewed it. Finished ones drop out of the map.
 	now := n.now()
 	next := map[company.PendingKey]time.Time{}
 	for _, p := range all {
-		next[p.Key()] = cmp.Or(due[p.Key()], now.Add(wait.Extend(n.ctx, resolveAfter)))
+		patience := resolveAfter
+		if p.Txn.Renewable() {
+			patience = message.ReservationTTL
+		}
+		at, known := due[p.Key()]
+		if !known || renewed[p.Txn.Client] {
+			at = now.Add(wait.Extend(n.ctx, patience))
+		}
+		next[p.Key()] = at
 	}
 	slices.SortStableFunc(all, func(a, b company.Pending) int { return next[a.Key()].Compare(next[b.Key()]) })
 

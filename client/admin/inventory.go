@@ -178,6 +178,7 @@ func addOwnReport(n *control.Node, s message.NodeStatus) {
 	n.Cache = s.Cache.Bytes
 	n.MemoryUse = s.MemoryUse
 	n.Work = s.Work
+	n.ChangedByOthers = s.ChangedByOthers
 
 	for _, r := range s.Replicas {
 		leads := r.Leader != nil && *r.Leader == n.ID

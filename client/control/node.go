@@ -26,4 +26,6 @@ type Node struct {
 	DetectorMS int64  `json:"detector_ms"`
 	// MemoryUse has the node's memory breakdown and limit, or is nil if the node does not report them.
 	MemoryUse *message.MemoryUse `json:"memory_use,omitempty"`
+	// ChangedByOthers is set if a program other than the launcher has asked the node to change data since it last started.
+	ChangedByOthers bool `json:"-"`
 }
