@@ -17,6 +17,8 @@ type background struct {
 	slots  chan struct{} // a semaphore, with one element for each running goroutine
 	tasks  sync.WaitGroup
 	unsent rpc.UnsentCommits // counts the commit messages that concludeAsync waits for; request.send marks each as sent
+
+	renewers sync.WaitGroup // the goroutines of open sessions (reservations.go), which run until ctx ends
 }
 
 // maxBackgroundTasks limits the tasks that run in the background. Beyond it, a task runs in its caller's goroutine.
@@ -46,6 +48,13 @@ func (b *background) run(f func(ctx context.Context)) {
 	}
 }
 
+// stop cancels all work, and waits for its goroutines.
+func (b *background) stop() {
+	b.cancel()
+	b.tasks.Wait()
+	b.renewers.Wait()
+}
+
 // concludeAsync runs Conclude in the background. It returns once the commit has been sent to every participant, without waiting for
 // replies. The client's next requests are thus sent after the commit, and do not run into its own prepared transaction.
 func (h *Heap) concludeAsync(home message.CompanyID, txn message.Txn, others []message.CompanyID) {
@@ -61,6 +70,5 @@ func (h *Heap) concludeAsync(home message.CompanyID, txn message.Txn, others []m
 // StopBackground stops the client's background work. No commit is lost, because the cluster completes unfinished transactions.
 func (f ForNodes) StopBackground() {
 	locks.Close(f.h.LockClient) // releases the locks that renew themselves
-	f.h.background.cancel()
-	f.h.background.tasks.Wait()
+	f.h.background.stop()
 }

@@ -34,6 +34,7 @@ func (c *Conn) Close() error {
 	c.carrier.seeker.close()
 	registers.Close(c.RegisterClient)
 	c.background.tasks.Wait() // each task is limited to rpc.CleanupTimeout
+	c.background.stop()
 	if c.Control != nil {
 		c.Control.Close()
 	}

@@ -110,19 +110,7 @@ func (h *Heap) mallocScoped(ctx context.Context, size uint64, o MallocOptions) (
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	// A transaction reserves its block now, and allocates it at the commit. That reservation would expire before most interactive
-	// transactions (sessions) commit, so they allocate in their own way.
-	if tx.session != nil {
-		return tx.session.Malloc(ctx, size, o)
-	}
-
-	a, err := tx.malloc(scope.Without(ctx), size)
-	if err != nil {
-		return message.Allocation{}, err
-	}
-	c, _ := a.Company()
-	blocks := []message.Block{{Address: a, Size: size, Company: c, Behind: a}} // one block, stored at its own address
-	return message.Allocation{Address: a, Size: size, State: message.Allocated, Blocks: h.withNodes(blocks)}, nil
+	return tx.malloc(scope.Without(ctx), size)
 }
 
 func (h *Heap) freeScoped(ctx context.Context, a message.Addr) error {

@@ -5,8 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -16,7 +14,6 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -29,8 +26,9 @@ type Session struct {
 	h           *Heap
 	id          message.ClientID // the idempotency key of its commit
 	tx          *Tx
-	allocated   []message.Addr               // its allocations, which are freed unless it commits
-	allocatedIn []message.CompanyID          // the companies of their blocks
+	blocks      map[message.Addr]*newBlock // its allocations (sessionalloc.go)
+	named       map[string]*newBlock       // those to which the commit gives a name
+	renewer     *renewer
 	buffered    uint64                       // the bytes of its buffered reads and writes
 	sent        map[message.CompanyID]uint64 // a lower bound on the bytes that the commit sends to each company
 	inDoubt     bool                         // Commit was called, and its outcome is unknown
@@ -53,13 +51,19 @@ func (h *Heap) Begin(ctx context.Context) (*Session, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	s := &Session{h: h, id: idempotency.NewID(), sent: map[message.CompanyID]uint64{}}
+	s := &Session{
+		h:       h,
+		id:      idempotency.NewID(),
+		blocks:  map[message.Addr]*newBlock{},
+		named:   map[string]*newBlock{},
+		renewer: newRenewer(h),
+		sent:    map[message.CompanyID]uint64{},
+	}
 	s.tx = &Tx{h: h, session: s}
 	return s, nil
 }
 
-// Tx returns the session's transaction, for functions that take one, such as those of tables. It is valid until ctx ends. Its
-// Malloc reserves space for only two seconds, so use Session.Malloc instead.
+// Tx returns the session's transaction, for functions that take one, such as those of tables. It is valid until ctx ends.
 func (s *Session) Tx(ctx context.Context) (*Tx, error) {
 	if err := s.tx.usable(); err != nil {
 		return nil, err
@@ -82,6 +86,9 @@ func (s *Session) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	}
 	if err == nil {
 		err = tx.checkNotFreed(a, uint64(len(p)))
+	}
+	if x := s.tx.reservationAt(a); err == nil && x != nil { // no company checks the bounds of a reserved block
+		err = Fits(s.blocks[x.at].Allocation, "read", a, uint64(len(p)))
 	}
 	if err != nil {
 		return err
@@ -133,22 +140,6 @@ func (s *Session) CompareAndSwap(ctx context.Context, a message.Addr, old, new u
 	return new, true, s.WriteAt(ctx, binary.LittleEndian.AppendUint64(nil, new), a)
 }
 
-// Malloc allocates immediately, because a reservation would expire in an interactive session. Other clients see the allocation. It
-// is freed if the transaction does not commit, unless the program dies first.
-func (s *Session) Malloc(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
-	if _, err := s.Tx(ctx); err != nil { // only checks that the session is usable
-		return message.Allocation{}, err
-	}
-	x, err := s.h.MallocWith(scope.Without(ctx), size, o)
-	if err == nil {
-		s.allocated = append(s.allocated, x.Address)
-		for _, b := range x.Blocks {
-			s.allocatedIn = append(s.allocatedIn, b.Company)
-		}
-	}
-	return x, err
-}
-
 // Free frees the allocation that starts at a when the transaction commits.
 func (s *Session) Free(ctx context.Context, a message.Addr) error {
 	tx, err := s.Tx(ctx)
@@ -177,7 +168,7 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 	if err := tx.checkNotFreed(a, n); err != nil {
 		return err
 	}
-	x, err := s.h.Lookup(tx.ctx, a)
+	x, err := s.Lookup(tx.ctx, a)
 	if err != nil {
 		return err
 	}
@@ -231,6 +222,11 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		}
 	}
 
+	if err := s.assignNames(ctx); err != nil {
+		s.end()
+		return Committed{}, errors.Join(err, s.releaseBlocks(ctx, false))
+	}
+
 	// commitOnce applies the transaction at most once under s.id. A call after an unknown outcome is a retry, and states its age,
 	// which is the time since the first call. Each of commitOnce's attempts gets a new Tx, into which the session's items are
 	// copied.
@@ -239,7 +235,8 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	}
 	attempt := idempotency.RetrySince(s.firstCommit, s.inDoubt)
 	tx, err := s.h.commitOnce(ctx, s.id, attempt, func(tx *Tx) error {
-		tx.items = slices.Clone(s.tx.items)
+		tx.items = s.commitItems()
+		tx.h.steps.reservedEarlier = len(s.blocks) > 0
 		tx.planned = s.tx.planned
 		return tx.checkPlan() // fails if a restore has replaced one of its tables
 	})
@@ -261,13 +258,13 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	}
 
 	// The transaction has committed, or was refused for good.
-	s.ended = true
+	s.end()
+	_ = s.releaseBlocks(ctx, err == nil) // the outcome of the commit matters more
 	if err == nil {
-		companies := append(tx.changedCompanies(), s.allocatedIn...)
-		slices.Sort(companies)
-		return Committed{Changes: changes + len(s.allocated), Companies: slices.Compact(companies)}, nil
+		done := Committed{Changes: changes, Companies: tx.changedCompanies()}
+		s.countBlocks(&done)
+		return done, nil
 	}
-	s.freeAllocated(ctx)
 	if i := tx.failedCheckIndex(); i >= 0 {
 		err = tx.explain(tx.items[i], err)
 	}
@@ -283,28 +280,17 @@ func (s *Session) Abort(ctx context.Context) error {
 	if err != nil || s.ended {
 		return err
 	}
-	s.ended = true
-	if s.inDoubt {
-		return message.Errorf(message.Unavailable, "cannot abort: a commit was sent, and the outcome is unknown; the transaction's allocations were not freed")
+	s.end()
+	if s.inDoubt { // its blocks may be in use; if they are still reserved, they lapse
+		return message.Errorf(message.Unavailable, "cannot abort: a commit was sent, and the outcome is unknown")
 	}
-	return s.freeAllocated(ctx)
+	return s.releaseBlocks(ctx, false)
 }
 
-// freeAllocated frees the session's allocations.
-func (s *Session) freeAllocated(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessionCleanupTimeout)
-	defer cancel()
-	return wait.Each(s.allocated, func(a message.Addr) error {
-		err := s.h.Free(ctx, a)
-		switch message.CodeOf(err) {
-		case message.Done, message.AlreadyFree, message.NotAllocated:
-			return nil
-		}
-		return fmt.Errorf("%s is still allocated: %w", a, err)
-	})
+func (s *Session) end() {
+	s.ended = true
+	s.renewer.stop()
 }
-
-const sessionCleanupTimeout = 2 * time.Second
 
 // explain returns a Conflict error that describes how the data of the failed check x has changed, if that is still visible.
 func (tx *Tx) explain(x txItem, err error) error {

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -16,7 +15,6 @@ import (
 	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/command/scatter"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -348,7 +346,7 @@ func (tx *Tx) send() error {
 			return err
 		}
 		for _, x := range tx.items { // reading an item's last byte teaches the client where its allocation continues
-			if x.company != 0 || tx.reserves(x.at) { // a key, or a new block, which is in one company and not readable yet
+			if x.company != 0 || tx.reservationAt(x.at) != nil { // a key, or a new block, which is in one company and not readable yet
 				continue
 			}
 			lastByte := x.at + message.Addr(x.Length()-1)
@@ -357,14 +355,6 @@ func (tx *Tx) send() error {
 			}
 		}
 	}
-}
-
-// reserves reports whether a is in a block that the transaction has reserved with Malloc.
-func (tx *Tx) reserves(a message.Addr) bool {
-	return slices.ContainsFunc(tx.blocksNear(a, a+1), func(i int) bool {
-		x := &tx.items[i]
-		return x.Kind == message.TakeBlock && x.at <= a && uint64(a-x.at) < x.Size
-	})
 }
 
 // request returns the message that carries a company's part of the transaction.
@@ -551,58 +541,6 @@ func (h *Heap) generationStart(home message.CompanyID) uint64 {
 	return 0
 }
 
-// Malloc allocates size bytes, all zero, in one company. They are freed if the transaction does not commit.
-func (tx *Tx) Malloc(size uint64) (message.Addr, error) { return tx.malloc(tx.ctx, size) }
-
-func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
-	if err := tx.usable(); err != nil {
-		return 0, err
-	}
-
-	// Reserve the space in the first company that has it. The commit turns the reservation into an allocation.
-	ctx = fenceIfKeyed(ctx, tx.h) // under an idempotency key, fail if the heap is restored meanwhile
-
-	var alarm error // the first refusal that a nearly full disk has caused
-	for tried := map[message.CompanyID]bool{}; ; {
-		c, ok := tx.h.chooseCompany(scatter.Grouping(ctx), size, tried)
-		// The estimates may be out of date, so ask the other companies too, unless the size exceeds any company's address range.
-		if !ok && !tx.h.seqs.Keyed && size <= message.WindowSize {
-			c, ok = tx.h.emptiestCompany(0, tried) // size 0 accepts a company whatever its estimated free space
-		}
-		if !ok && alarm != nil {
-			return 0, alarm
-		}
-		if !ok {
-			return 0, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
-		}
-
-		tried[c] = true
-		seq, _ := tx.h.seqs.Begin()
-		m := message.New(message.RESERVE)
-		m.Txn = message.Txn{Client: tx.h.id, Seq: seq}
-		m.Size = size
-		m.Value = uint64(c) // the reservation's home
-		a, err := tx.h.sendReferable(ctx, c, m, size, tx.h.do)
-		tx.h.seqs.End(seq)
-		if err == nil {
-			err = a.Err()
-		}
-
-		if message.CodeOf(err) == message.OutOfMemory {
-			tx.h.setFreeSpace(c, a.AllocReply().Largest)
-			alarm = cmp.Or(alarm, diskAlarm(size, err))
-			continue
-		}
-		if err != nil {
-			return 0, err
-		}
-
-		tx.h.noteReply(ctx, c, a, 0) // updates the estimate of c's free space; 0, because the reply already counts this block
-		tx.add(message.Item{Kind: message.TakeBlock, Of: m.Txn, Size: size}, a.Address)
-		return a.Address, nil
-	}
-}
-
 // Free frees the allocation that starts at a. One that spans companies cannot be freed in a transaction.
 func (tx *Tx) Free(a message.Addr) error { return tx.free(tx.ctx, a) }
 
@@ -610,27 +548,26 @@ func (tx *Tx) free(ctx context.Context, a message.Addr) error {
 	if err := tx.usable(); err != nil {
 		return err
 	}
-	x, err := tx.h.lookupStored(ctx, a)
+	lookup := tx.h.lookupStored
+	reserved := tx.session != nil && tx.reservationAt(a) != nil
+	if reserved {
+		lookup = tx.session.Lookup
+	}
+	x, err := lookup(ctx, a)
 	if err != nil {
 		return err
 	}
 	if x.Address != a {
 		return message.Errorf(message.InvalidArgument, "%s is inside the allocation that starts at %s; free the start address instead", a, x.Address)
 	}
+
+	if reserved {
+		tx.session.freeReserved(tx.reservationAt(a))
+		return nil
+	}
 	if tx.h.preallocates() {
 		tx.h.reportRuns(ctx) // the company may not know yet that a node has handed out this block
 	}
 	tx.add(message.Item{Kind: message.FreeBlock, Size: x.Size}, a)
 	return nil
-}
-
-// releaseReservations releases the space reserved by a transaction that does not commit. Those that it cannot reach expire.
-func (tx *Tx) releaseReservations() {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(tx.ctx), rpc.CleanupTimeout)
-	defer cancel()
-	for _, x := range tx.items {
-		if c, ok := x.at.Company(); ok && x.Kind == message.TakeBlock {
-			_ = tx.h.sendTxnOp(ctx, c, message.ABORT, x.Of) // Of identifies the reservation
-		}
-	}
 }

@@ -53,6 +53,9 @@ type txSteps struct {
 	inOrder    bool // use base's sequence numbers, so that a company refuses a delayed message after base's later requests
 	awaitParts bool // the commit waits for all companies, whose replies have the versions of keys
 	readsKeys  bool // the items depend on reads, so a repetition may build others
+	// reservedEarlier means that the items take blocks that were reserved before the first attempt. If such a reservation has
+	// lapsed, no further attempt can succeed.
+	reservedEarlier bool
 }
 
 type stepKey struct {
@@ -110,7 +113,7 @@ func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 
 // noteReply records the key version, blocking transaction or final refusal in a reply.
 func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Message) {
-	if a == nil || op == message.RESERVE { // after a refused reservation, Tx.malloc tries another company
+	if a == nil || op == message.RESERVE { // after a refused reservation, Tx.reserve tries another company
 		return
 	}
 	s.mu.Lock()
@@ -128,7 +131,7 @@ func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Messa
 		s.spanned = true
 	case a.Status == message.Conflict && !a.Txn.IsZero(): // a.Txn is a prepared transaction that is in the way
 		s.blockers[c] = a.Txn
-	case !isFinalRefusal(a): // the next attempt may succeed
+	case !isFinalRefusal(a) && !(s.reservedEarlier && lacksReservation(a)): // the next attempt may succeed
 	case s.refusal == nil || c < s.refusedBy:
 		s.refusal = a
 		s.refusedBy = c
@@ -142,6 +145,11 @@ func isFinalRefusal(a *message.Message) bool {
 		return false
 	}
 	return idempotency.IsFinal(a.Err())
+}
+
+// lacksReservation reports whether a is the refusal of a TakeBlock: a Conflict with neither a failed check nor a blocking transaction.
+func lacksReservation(a *message.Message) bool {
+	return a.Status == message.Conflict && a.Txn.IsZero() && a.CheckFailure().Check == 0
 }
 
 // noteValidation is noteReply for checks that were validated without a log entry. s may be nil.
@@ -316,7 +324,7 @@ func outcomeUnknown(err error) bool {
 // failedCheckIndex returns the index in tx.items of the check that failed, or -1 if it is unknown.
 func (tx *Tx) failedCheckIndex() int {
 	refusal, c := tx.h.steps.refusal, tx.h.steps.refusedBy
-	if refusal == nil || refusal.Status != message.Conflict {
+	if refusal == nil || refusal.Status != message.Conflict || lacksReservation(refusal) {
 		return -1
 	}
 

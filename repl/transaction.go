@@ -24,6 +24,9 @@ type Transaction interface {
 	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
 	Malloc(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)
 	Free(ctx context.Context, a message.Addr) error
+	// Lookup and Named also find the transaction's own allocations.
+	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
+	Named(ctx context.Context, name string) (message.Addr, error)
 	// Tx returns the context that makes table operations part of the transaction.
 	Tx(ctx context.Context) (*client.Tx, error)
 	// Commit may be retried if Over is still false, which means that the outcome is unknown. It commits at most once.
@@ -93,6 +96,22 @@ func inChunks(p []byte, a message.Addr, do func(p []byte, a message.Addr) error)
 
 func (b *OpenTx) Free(ctx context.Context, a message.Addr) error {
 	return b.Do(true, func(tx Transaction) error { return tx.Free(ctx, a) })
+}
+
+func (b *OpenTx) Lookup(ctx context.Context, a message.Addr) (x message.Allocation, err error) {
+	err = b.Do(false, func(tx Transaction) error {
+		x, err = tx.Lookup(ctx, a)
+		return err
+	})
+	return x, err
+}
+
+func (b *OpenTx) Named(ctx context.Context, name string) (a message.Addr, err error) {
+	err = b.Do(false, func(tx Transaction) error {
+		a, err = tx.Named(ctx, name)
+		return err
+	})
+	return a, err
 }
 
 // NotInTransaction returns the error for an action that `abort` could not undo.

@@ -19,8 +19,8 @@ func transactionVerbs() []repl.Verb {
 			Effects:        []repl.Effect{repl.NoChange},
 			Does:           "start a transaction",
 			More: "Until `commit` or `abort`, the commands `r`, `d`, `w`, `cas`, `add`, `m`, `f` and `kv` are part of the " +
-				"transaction. They see its changes; other clients do not. `m` allocates immediately, and `abort` frees " +
-				"that memory again. Nothing is blocked before the commit. The commit requires the locks that this shell " +
+				"transaction. They see its changes; other clients do not. `m` only reserves its memory until " +
+				"the commit. Nothing is blocked before the commit. The commit requires the locks that this shell " +
 				"has acquired with `lock`, and the one that --lock names. " +
 				"Cluster commands work as usual. Changes that `abort` could not undo, such as `reg w`, are rejected. A " +
 				"transaction on one line: begin; add counter -5; add other 5; commit",
