@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"fmt"
 	"strings"
 
 	"dmalloc/internal/sys/wait"
@@ -84,7 +83,8 @@ func sql(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r.Fields = []repl.Field{{"columns", format.NonNil(found.Columns)}, {"rows", format.NonNil(found.Rows)}}
 	if found.More {
 		r.Fields = append(r.Fields, repl.Field{"more", true})
-		r.Note = fmt.Sprintf("only the first %d rows are shown; narrow the query for the rest", len(found.Rows))
+		r.Failure = message.Errorf(message.OutOfBounds,
+			"only the first %d rows are shown; narrow the query, or page through it with LIMIT and OFFSET", len(found.Rows))
 	}
 
 	r.Right = make([]bool, len(found.Columns))

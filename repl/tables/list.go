@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,19 +42,26 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if end.IsPattern() {
 		return repl.Result{}, c.NoPatterns(end, "--end takes the key at which the listing stops, so omit the *")
 	}
-	q := client.TableQuery{From: from, End: end.Text, Limit: min(limit, client.MaxTableList), Values: c.Flag("--values")}
+	q := client.TableQuery{End: end.Text, Values: c.Flag("--values")}
 	if q.Prefix, err = keyPrefix(c); err != nil {
 		return repl.Result{}, err
 	}
 
-	ctx, cancel := c.RequestContext()
-	defer cancel()
-	rows, next, err := s.Heap.TableScan(ctx, name, q)
+	pages := keyed.Pages[client.TableRow]{
+		Read: func(ctx context.Context, from string, limit int) ([]client.TableRow, string, error) {
+			q.From = from
+			q.Limit = limit
+			return s.Heap.TableScan(ctx, name, q)
+		},
+		Bytes: func(x client.TableRow) int { return len(x.Key) + len(x.Value) + len(x.Bytes) },
+	}
+	rows, next, err := pages.Collect(c, from, limit)
 	if err != nil {
 		return repl.Result{}, err
 	}
 	r := keyTable(s, rows, q.Values)
 	r.Fields = []repl.Field{{"table", name}, {"keys", format.NonNil(rows)}, {"next", next}}
+	r.Failure = keyed.StoppedShort(len(rows), limit, next)
 
 	// Repeat the options in the command that continues the listing.
 	options := ""
