@@ -72,12 +72,14 @@ func shellVerbs() []Verb {
 			Examples: []string{"echo the heap before the kill"},
 		},
 		{
-			Name:     "exit",
-			Aliases:  []string{"quit", `\q`},
-			Forms:    []string{""},
-			Run:      (*Shell).exit,
-			Effects:  []Effect{NoChange},
-			Does:     "exit the shell (or press Ctrl-D)",
+			Name:    "exit",
+			Aliases: []string{"quit", `\q`},
+			Forms:   []string{"[--yes]"},
+			Run:     (*Shell).exit,
+			Effects: []Effect{NoChange},
+			Does:    "exit the shell (or press Ctrl-D)",
+			More: "Exiting the shell of `dmalloc up` stops the cluster. Without --data that deletes it, so an interactive shell " +
+				"asks first if other programs have stored data.",
 			Examples: []string{"exit"},
 		},
 	}
@@ -224,11 +226,6 @@ func (s *Shell) sleep(c *Call) (Result, error) {
 
 func (s *Shell) echo(c *Call) (Result, error) {
 	return Result{Text: format.Escape(c.Tail, true) + "\n", Fields: []Field{{"text", c.Tail}}}, nil
-}
-
-func (s *Shell) exit(*Call) (Result, error) {
-	s.exiting = true
-	return Result{}, nil
 }
 
 // clear erases the screen and the scrollback of a terminal. It does nothing in a script.

@@ -87,7 +87,7 @@ func NoLauncher(action string) error {
 }
 
 // CostOf describes the harm that an action would do, for the question that confirms it. It fetches a health report and passes that
-// to describe. Without a report it assumes the worst. It returns "" if Confirm would not ask.
+// to describe. Without a report it assumes the worst. It returns "" if Confirm would not stop the command.
 func (s *Shell) CostOf(c *Call, describe func(health.Report) string) string {
 	if !s.Asks(c) {
 		return ""
@@ -120,6 +120,7 @@ func (s *Shell) capturingCopy(con *Console) *Shell {
 	inner.Ask = nil
 	inner.Output = "table"
 	inner.failed = false
+	inner.firstFailure = ""
 	inner.Tracing = false
 	inner.terminalSettings = defaultTerminalSettings()
 	inner.aliases = nil // the program wrote the line, so the user's aliases must not change its meaning

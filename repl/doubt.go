@@ -66,7 +66,7 @@ func (s *Shell) confirmDoubtful(c *Call, use doubtfulUse) error {
 
 	problem := fmt.Sprintf("%s may be out of date, because %s", use.word, s.doubt[r])
 	var err error
-	if s.Asks(c) {
+	if s.Ask != nil && s.Asks(c) {
 		question := fmt.Sprintf("%s.\n`%s` will act on %s.", problem, c.FullName(), use.target)
 		if use.warning != "" {
 			question += "\n" + use.warning

@@ -29,6 +29,10 @@ type Feature struct {
 
 	Begin func(*Shell, *Call) error // called by `begin` when the transaction is open
 	After func(*Shell, *Call)       // called when a command has printed its result
+	// Failed is called when a command of a script has failed. Its arguments may be invalid or incomplete.
+	Failed func(*Shell, *Command)
+	// BarsChanges returns the reason why a script may not change data now, or nil if it may.
+	BarsChanges func(*Shell) error
 	// HeldChange runs in place of Verb.Run while `raft hold` has suspended a company. A change to that company cannot finish until
 	// the user delivers its messages, so it must not block the shell.
 	HeldChange func(*Shell, *Call) (Result, error)

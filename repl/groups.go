@@ -52,7 +52,7 @@ func (s *Shell) stopGroupingForLog(line string) {
 
 // mayGroup reports whether the state of the shell allows it to send the requests of several lines together.
 func (s *Shell) mayGroup() bool {
-	if s.groups == nil || s.Tx != nil {
+	if s.groups == nil || s.Tx != nil || s.changesBarred() != nil {
 		return false
 	}
 	showsEachRequest := s.Tracing || s.receiptsOn || s.timing
@@ -166,7 +166,8 @@ func (s *Shell) opOf(c *Command, parseErr error) (op group.Op, ok bool) {
 	if err := c.check(); err != nil || c.Verb.Batch == nil {
 		return op, false
 	}
-	if s.inDoubt(LastAddress) && c.usesLastAddress() { // the shell may have to refuse the line before its request is sent
+	mayRefuseLast := s.inDoubt(LastAddress) || s.firstFailure != ""
+	if mayRefuseLast && c.usesLastAddress() { // the shell may have to refuse the line before its request is sent
 		return op, false
 	}
 	return c.Verb.Batch(s, c)

@@ -24,6 +24,8 @@ type leaderWatch struct {
 	ownerDown    func() // called when an owner stops answering
 	ownerMissing bool   // at the last poll, an owner did not answer
 
+	others *otherWriters // is polled too
+
 	pollNow chan struct{} // asks for a poll before the next tick
 
 	mu         sync.Mutex         // guards what follows
@@ -36,9 +38,9 @@ type leaderWatch struct {
 type leaderReport func(leaderless bool, held *message.CompanyID)
 
 // newLeaderWatch starts the polling goroutine, which calls report, and calls ownerDown when an owner stops answering. stop ends it.
-func newLeaderWatch(ctx context.Context, heap Heap, report leaderReport, ownerDown func()) *leaderWatch {
+func newLeaderWatch(ctx context.Context, heap Heap, others *otherWriters, report leaderReport, ownerDown func()) *leaderWatch {
 	ctx, cancel := context.WithCancel(ctx)
-	w := &leaderWatch{cancel: cancel, ownerDown: ownerDown, pollNow: make(chan struct{}, 1)}
+	w := &leaderWatch{cancel: cancel, others: others, ownerDown: ownerDown, pollNow: make(chan struct{}, 1)}
 	w.wait.Go(func() {
 		tick := time.NewTicker(leaderPollInterval)
 		defer tick.Stop()
@@ -66,6 +68,8 @@ func (w *leaderWatch) poll(ctx context.Context, heap Heap, report leaderReport) 
 	if paused {
 		return
 	}
+
+	defer w.others.poll(ctx) // last, because the prompt waits for the report
 
 	var companies []client.Company
 	err := CatchPanic(func() (err error) {

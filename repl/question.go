@@ -7,18 +7,31 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// Confirm asks the user before an action that is hard to undo. It does not ask in a script, with --yes, or after `set yes on`.
+// Confirm obtains consent to an action that is hard to undo. It asks a user at a terminal. A script has consented in advance, but
+// only as long as all of its commands succeed (REPL11). --yes and `set yes on` always consent.
 func (s *Shell) Confirm(c *Call, description string) error {
-	if !s.Asks(c) {
+	switch {
+	case !s.Asks(c):
 		return nil
+	case s.Ask == nil:
+		return s.refuseAfterFailure(c, description)
 	}
+	return s.judgeAnswer(s.askToContinue(c, description))
+}
+
+// askToContinue shows a warning, and returns the user's answer.
+func (s *Shell) askToContinue(c *Call, warning string) (answer string, err error) {
 	c.Progress.Pause()
 	defer c.Progress.Resume()
 
-	s.Console.Say(format.Yellow, description)
-	answer, err := s.Ask("Type yes to continue: ") // short, because the prompt is redrawn for every key
+	s.Console.Say(format.Yellow, warning)
+	answer, err = s.Ask("Type yes to continue: ") // short, because the prompt is redrawn for every key
 	c.restartTimeout()
+	return answer, err
+}
 
+// judgeAnswer returns nil if the result of askToContinue is a yes. Anything else declines.
+func (s *Shell) judgeAnswer(answer string, err error) error {
 	if err == nil && meansYes(answer) {
 		return nil
 	}
@@ -41,8 +54,11 @@ func meansNo(answer string) bool {
 	return word == "" || word == "no" || word == "n"
 }
 
-// Asks reports whether Confirm would ask the user.
-func (s *Shell) Asks(c *Call) bool { return s.Ask != nil && !s.Yes && !c.Flag("--yes") }
+// Asks reports whether Confirm would stop the command: with a question at a terminal, or with a refusal in a script that has failed.
+func (s *Shell) Asks(c *Call) bool {
+	needsConsent := s.Ask != nil || s.firstFailure != ""
+	return needsConsent && !s.Yes && !c.Flag("--yes")
+}
 
 // Decline records that the user has refused or interrupted a question. Nothing that was entered before will run: neither the rest
 // of the line, of an alias or of a `watch`, nor pasted lines or type-ahead (REPL10). Confirm calls it; so must any other user of Ask.

@@ -39,6 +39,7 @@ func runTerminal(ctx context.Context, o Options) int {
 	s.Ask = reader.Ask
 	s.lend = reader.lend
 	s.discardInput = reader.discard
+	s.otherWriters = newOtherWriters(o)
 	if historyErr != nil {
 		con.Say(format.Yellow, "history will not be saved: "+historyErr.Error())
 	}
@@ -61,7 +62,7 @@ func runTerminal(ctx context.Context, o Options) int {
 		}
 	}
 	onOwnerDown := func() { s.replacements.arm(o.Heap, con) }
-	w := newLeaderWatch(ctx, o.Heap, onPoll, onOwnerDown)
+	w := newLeaderWatch(ctx, o.Heap, s.otherWriters, onPoll, onOwnerDown)
 	defer w.stop()
 	s.pauseLeaderWatch = w.pause
 
@@ -95,7 +96,7 @@ func (s *Shell) readLoop(ctx context.Context, reader LineReader, beforePrompt fu
 				s.Console.Say(format.Gray, "type exit or press Ctrl-D to leave the shell; Ctrl-C cancels a running command")
 			}
 		case errors.Is(err, io.EOF):
-			return
+			s.exitAtEOF(ctx)
 		case err != nil:
 			s.fail("", err, 0)
 			return

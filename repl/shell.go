@@ -46,6 +46,7 @@ type Shell struct {
 	aliases        map[string]string // lines by their names
 	aliasesChanged func([]string)    // receives the names of the aliases; nil without completion
 	failed         bool              // a command failed
+	firstFailure   string            // in a script, the first command that failed, such as "line 3"; "" if there is none
 
 	// Retry repeats the last change whose outcome is unknown, if the heap does not track that change itself. `again` calls it.
 	Retry        func(context.Context, *Shell) (Result, error)
@@ -70,6 +71,7 @@ type Shell struct {
 	declines         *atomic.Int64     // counts the declined questions, also those of copies of the shell
 	discardInput     func()            // discards pasted lines and type-ahead; nil in a script
 	pauseLeaderWatch func() func()     // suspends the background polling for leaders, and returns the function that resumes it
+	otherWriters     *otherWriters     // nil in a script, and if the cluster's data outlives the shell
 	replacements     *replacementWatch // reports when the replicas of a node that is down move to other nodes
 }
 
@@ -329,6 +331,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 func (s *Shell) failToParse(c Command, line string, err error, took time.Duration) {
 	explained := explainCarriageReturns(line, noteUnreadRest(c, line, err))
 	s.fail(c.name, explained, took)
+	s.reportFailed(&c)
 	s.invalidateUnrun(c, line, "had a syntax error")
 	if c.more {
 		return
@@ -383,7 +386,12 @@ var errUnfinished = errors.New("the command did not finish")
 func (s *Shell) runCommand(ctx context.Context, cmd Command, start time.Time) {
 	settle := s.claimReference(cmd)
 	failure := errUnfinished
-	defer func() { settle(failure) }()
+	defer func() {
+		settle(failure)
+		if failure != nil {
+			s.reportFailed(&cmd)
+		}
+	}()
 
 	failure = s.execute(ctx, cmd, start)
 }
@@ -470,7 +478,7 @@ func (s *Shell) report(cmd string, r Result, took time.Duration) error {
 		return nil
 	}
 
-	s.failed = true
+	s.noteFailure(cmd)
 	if s.Output != "json" {
 		s.Console.Flush()
 		s.Console.Say(format.Red, "error: "+s.withLine(r.Failure))
@@ -478,8 +486,11 @@ func (s *Shell) report(cmd string, r Result, took time.Duration) error {
 	return r.Failure
 }
 
-// confirmArguments asks a user at a terminal about arguments that are probably mistakes.
+// confirmArguments stops a command that a script may not run, and asks about arguments that are probably mistakes.
 func (s *Shell) confirmArguments(cmd Command) error {
+	if err := s.refuseBarredChange(cmd); err != nil {
+		return err
+	}
 	if err := s.confirmOverwrite(cmd); err != nil {
 		return err
 	}
@@ -530,7 +541,7 @@ func (s *Shell) Explain(ctx context.Context, err error) error {
 
 // fail reports a command that failed. In JSON, fields follow the error.
 func (s *Shell) fail(cmd string, err error, took time.Duration, fields ...Field) {
-	s.failed = true
+	s.noteFailure(cmd)
 	s.recordFailure(cmd, err)
 	e, ok := err.(*message.Error)
 	if !ok {

@@ -144,6 +144,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 	s.Retry = inner.Retry
 	s.exiting = inner.exiting
 	s.failed = s.failed || inner.failed
+	s.firstFailure = inner.firstFailure
 
 	if declined() {
 		return Result{}, message.Errorf(message.Canceled, "`watch` has stopped, because it cannot ask for confirmation; run the command alone, or run `set yes on` first")

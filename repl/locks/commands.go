@@ -40,7 +40,8 @@ func lockVerbs() []repl.Verb {
 			More: "The shell renews the lock, and releases it on exit. If the shell dies, the lock expires after its TTL " +
 				"(default 10s). Without --wait, the command fails if the lock is held. " +
 				"Every transaction that the shell begins while it has a lock commits only if the lock is still held. " +
-				"Changes outside transactions are not checked. `lock ls` lists the locks; to acquire a lock named ls, " +
+				"A script that has failed to acquire a lock, or has lost it, changes no data until its `unlock`. " +
+				"The cluster does not check changes outside transactions. `lock ls` lists the locks; to acquire a lock named ls, " +
 				"quote the name.",
 			Examples: []string{"lock migration", "lock deploy --wait 1m --ttl 30s --holder alice"},
 		},
@@ -165,6 +166,8 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
+	forgetMissing(s, name)
+
 	// Warn the user if the lock is lost later.
 	stopWarning := context.AfterFunc(l.Context(), func() {
 		s.Console.Say(format.Yellow, "warning: "+context.Cause(l.Context()).Error())
@@ -187,6 +190,10 @@ func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, cmp.Or(err, unsupported)
 	case s.Tx != nil:
 		return repl.Result{}, repl.NotInTransaction("release a lock")
+	}
+
+	forgetMissing(s, name)
+	switch {
 	case own != nil && (token == 0 || token == own.Token()):
 		own.stopWarning()
 		delete(repl.StateOf[ownLocks](s), name)

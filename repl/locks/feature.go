@@ -10,6 +10,10 @@ func Feature() repl.Feature {
 		Complete: map[string]func(repl.Completion) []string{"LOCK": repl.Offer(lockNames)},
 		Begin:    requireLocks,
 		Close:    unlockAll,
+
+		Failed:      noteFailedLock,
+		BarsChanges: lacksLock,
+
 		Values: map[string]string{
 			"LOCK":     "a lock name: any text of up to 255 bytes",
 			"TOKEN":    "a fencing token, as printed by `lock` and `locks`",
