@@ -74,7 +74,7 @@ func (s *Session) checkNameIsFree(ctx context.Context, name string) error {
 	case message.NotAllocated:
 		return nil
 	case message.Done:
-		return message.Errorf(message.Taken, "name %s already refers to %s; choose another name", message.Quote(name), a)
+		return message.Errorf(message.Taken, "name %s already refers to %s; choose another name, or run `name rm %[1]s` first", name, a)
 	}
 	return err
 }
