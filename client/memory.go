@@ -449,13 +449,9 @@ func (h *Heap) lookupStored(ctx context.Context, a message.Addr) (message.Alloca
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	return message.Allocation{
-		Address: answer.Address,
-		Size:    answer.Size,
-		State:   message.Allocated,
-		Blocks:  h.withNodes(answer.Blocks),
-		Acks:    answer.Acks(),
-	}, nil
+	x := h.allocationIn(answer)
+	x.Acks = answer.Acks()
+	return x, nil
 }
 
 // withNodes fills in the owners of each block.

@@ -71,7 +71,8 @@ func (c *Company) dump(m *message.Message) *message.Message {
 	x.Index = c.index
 	a := x.Answer(m)
 	if x.Code == message.Done {
-		a.SetAcks(r.acks)
+		message.Set(a, message.AllocReply{Size: r.size, Serial: c.handleOf(r).Serial})
+		a.SetAcks(r.acks) // after Set, which overwrites it
 	}
 	return a
 }
@@ -103,6 +104,7 @@ func (c *Company) table(m *message.Message) *message.Message {
 			State:   r.state,
 			Blocks:  c.blocks(r),
 			Acks:    r.acks,
+			Handle:  c.handleOf(r),
 		}}
 		if m.Size == message.TableDetails {
 			c.addDetails(&listed, r)

@@ -19,12 +19,13 @@ _READERS = 4
 _WRITERS = 8  # a node writes the pieces of one request in turn, so only concurrent requests share a disk sync
 
 
-def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]]) -> None:
+def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]], handle: str | None = None) -> None:
     """Fill each view from its address."""
 
     def fetch(part: tuple[int, memoryview], cancel: Flag | None) -> None:
         address, view = part
-        transport.request("GET", f"/v1/memory/{address:#x}", query={"size": len(view)}, into=view, cancel=cancel)
+        path = f"/v1/memory/{_wire.location(address, handle)}"
+        transport.request("GET", path, query={"size": len(view)}, into=view, cancel=cancel)
 
     transport.refuse_in_transaction("reading memory")
     parts = list(_split(ranges))
@@ -33,13 +34,13 @@ def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]]) -> None
     _run(fetch, parts, _READERS)
 
 
-def write(transport: Transport, base: int | str, offset: int, data: memoryview) -> None:
+def write(transport: Transport, base: int | str, offset: int, data: memoryview, handle: str | None = None) -> None:
     """Write at an offset from an address or a name. A name is looked up for each request, so it cannot be stale."""
 
     def send(part: tuple[int, memoryview], cancel: Flag | None) -> None:
         start, view = part
         if isinstance(base, int):
-            transport.request("PUT", f"/v1/memory/{base + start:#x}", view, cancel=cancel)
+            transport.request("PUT", f"/v1/memory/{_wire.location(base + start, handle)}", view, cancel=cancel)
         else:
             headers = {"Content-Range": f"bytes {start}-{start + len(view) - 1}/*"}
             transport.request("PUT", _wire.path("/v1/memory", base), view, headers=headers, cancel=cancel)
