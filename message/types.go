@@ -294,8 +294,8 @@ type Allocation struct {
 	State   State   `json:"state"`
 	Blocks  []Block `json:"blocks"`
 	Acks    Acks    `json:"acks,omitempty"` // as chosen at allocation; omitted if the cluster's setting applies
-	// Handle tells this allocation from a later one at the same address. It is zero in a snapshot, and until a rolling upgrade has
-	// reached SerialsFormat.
+	// Handle tells this allocation from a later one at the same address. It is zero until a rolling upgrade has reached
+	// SerialsFormat.
 	Handle Handle `json:"handle,omitzero"`
 }
 

@@ -57,11 +57,11 @@ func (s *Shell) resolveLastAddress(c *Call) (message.Addr, error) {
 func (w Word) IsLastAddress() bool { return w.Text == "_" && !w.Quoted }
 
 // confirmLastAddress stops a command that changes something at `_`, if that may not be the address that the user has in mind.
-// After a listing, only a user at a terminal is asked, because scripts rely on the last address printed.
+// After a listing, a script is stopped only if it has failed before, because scripts rely on the last address printed.
 func (s *Shell) confirmLastAddress(cmd Command) error {
 	isSet := s.hasLast && s.unset[LastAddress].why == ""
 	surprise := s.listingSurprise()
-	suspect := s.inDoubt(LastAddress) || (s.Ask != nil && surprise != "")
+	suspect := s.inDoubt(LastAddress) || (surprise != "" && s.Asks(&Call{Command: cmd}))
 	if !isSet || !suspect {
 		return nil
 	}

@@ -24,7 +24,7 @@ def allocate(transport: Transport, sizes: Iterable[int]) -> list[Block]:
         return Element(json if size <= MAX_DATA else b"", lambda: blocks.allocate(transport, size))
 
     def decode(index: int, result: Any) -> Block:
-        return Block(transport, int(result["address"], 16), asked[index])
+        return Block(transport, int(result["address"], 16), asked[index], result.get("handle"))
 
     @functools.cache  # so that a full heap does not cost a request, or a timeout, for each element
     def spanning_sizes() -> range:
@@ -47,11 +47,10 @@ def free(transport: Transport, items: Iterable[Block]) -> None:
     asked, seen = list(map(_block, items)), set()
 
     def encode(block: Block) -> Element:
-        # By the time of a second free, the address could belong to another allocation.
-        if block._freed or block.address in seen:
+        if block._freed or block in seen:
             raise AlreadyFree(f"the block at {block.address:#x} has already been freed")
-        seen.add(block.address)
-        return Element(b'{"address":"%#x"}' % block.address, block.free)
+        seen.add(block)
+        return Element(b'{"address":"%b"}' % block._at().encode(), block.free)
 
     def decode(index: int, result: Any) -> None:
         asked[index]._freed = True
@@ -63,9 +62,9 @@ def write(transport: Transport, writes: Iterable[tuple[Block, int, _wire.Buffer]
     def encode(item: tuple[Block, int, _wire.Buffer]) -> Element:
         block, offset, data = item
         view, json = _wire.byte_view(data), b""
-        address = _block(block).address + block._check(offset, len(view))
+        address = _block(block)._at(block._check(offset, len(view))).encode()
         if 0 < len(view) <= MAX_DATA:
-            json = b'{"address":"%#x","data":"%b"}' % (address, base64.b64encode(view))
+            json = b'{"address":"%b","data":"%b"}' % (address, base64.b64encode(view))
         return Element(json, lambda: block.write(view, offset))
 
     Batch(transport, "write").run(writes, encode)
@@ -74,8 +73,8 @@ def write(transport: Transport, writes: Iterable[tuple[Block, int, _wire.Buffer]
 def read(transport: Transport, reads: Iterable[tuple[Block, int, int]]) -> list[bytes]:
     def encode(item: tuple[Block, int, int]) -> Element:
         block, offset, size = item
-        address = _block(block).address + block._check(offset, operator.index(size))
-        json = b'{"address":"%#x","size":%d}' % (address, size) if 0 < size <= MAX_DATA else b""
+        address = _block(block)._at(block._check(offset, operator.index(size))).encode()
+        json = b'{"address":"%b","size":%d}' % (address, size) if 0 < size <= MAX_DATA else b""
         return Element(json, lambda: block.read(offset, size), size)
 
     return Batch(transport, "read", lambda index, result: base64.b64decode(result["data"])).run(reads, encode)

@@ -31,7 +31,6 @@ class Memory(abc.ABC):
         """Write a view, which is within the bounds and not empty."""
 
     def _check(self, offset: int, size: int) -> int:
-        # An address past the end, or of freed memory, may belong to another allocation. The cluster would accept it.
         offset = operator.index(offset)
         if self._freed:
             raise NotAllocated("cannot use a block that has been freed; allocate a new one")
@@ -118,11 +117,12 @@ class Memory(abc.ABC):
 
 
 class Block(Memory):
-    """An allocation, which exists until someone frees it. Like a pointer, it must not be used after that."""
+    """An allocation, which exists until someone frees it. Using it after that raises NotAllocated."""
 
-    def __init__(self, transport: Transport, address: int, size: int) -> None:
+    def __init__(self, transport: Transport, address: int, size: int, handle: str | None = None) -> None:
         super().__init__(size)
         self._transport = transport
+        self._handle = handle  # None only during a rolling upgrade
         self.address = address
         self.created = False  # whether `create_block` has allocated it, rather than found it
 
@@ -130,19 +130,25 @@ class Block(Memory):
         return f"<dmalloc.Block at {self.address:#x}, {self.size} bytes>"
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Block) and (self.address, self.size) == (other.address, other.size)
+        return isinstance(other, Block) and self._identity() == other._identity()
 
     def __hash__(self) -> int:
         return hash(self.address)
 
+    def _identity(self) -> tuple[int, int, str | None]:
+        return self.address, self.size, self._handle
+
+    def _at(self, offset: int = 0) -> str:
+        return _wire.location(self.address + offset, self._handle)
+
     def _read(self, offset: int, view: memoryview) -> None:
-        _transfer.read(self._transport, [(self.address + offset, view)])
+        _transfer.read(self._transport, [(self.address + offset, view)], self._handle)
 
     def _write(self, offset: int, view: memoryview) -> None:
-        _transfer.write(self._transport, self.address, offset, view)
+        _transfer.write(self._transport, self.address, offset, view, self._handle)
 
     def _update(self, operation: str, offset: int, **words: int) -> Any:
-        path = f"/v1/memory/{self.address + self._check_word(offset):#x}/{operation}"
+        path = f"/v1/memory/{self._at(self._check_word(offset))}/{operation}"
         return self._transport.json("POST", path, {name: str(word(value)) for name, value in words.items()})
 
     def fetch_add(self, offset: int, delta: int) -> int:
@@ -156,13 +162,13 @@ class Block(Memory):
     def set_name(self, name: str) -> None:
         """Name the block. It can have one name, which is removed when the block is freed."""
         self._check(0, 0)
-        self._transport.json("PUT", _wire.path("/v1/names", name), {"address": hex(self.address)})
+        self._transport.json("PUT", _wire.path("/v1/names", name), {"address": self._at()})
 
     def free(self) -> None:
         """Return the memory to the heap."""
         if self._freed:
             raise AlreadyFree(f"the block at {self.address:#x} has already been freed")
-        self._transport.request("DELETE", f"/v1/allocations/{self.address:#x}")
+        self._transport.request("DELETE", f"/v1/allocations/{self._at()}")
         self._freed = True
 
 
@@ -175,7 +181,7 @@ def word(value: int) -> int:
 
 
 def from_json(transport: Transport, data: Any) -> Block:
-    return Block(transport, int(data["address"], 16), data["size"])
+    return Block(transport, int(data["address"], 16), data["size"], data.get("handle"))
 
 
 def allocate(transport: Transport, size: int, name: str | None = None, acks: str | None = None) -> Block:

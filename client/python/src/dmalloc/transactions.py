@@ -30,7 +30,7 @@ class Transaction:
         self._conditions: list[dict[str, Any]] = []
         self._changes: list[dict[str, Any]] = []
         self._locks: list[tuple[str, int]] = []
-        self._blocks: dict[int, TxBlock] = {}
+        self._blocks: dict[blocks.Block, TxBlock] = {}
         self._handles: dict[int, blocks.Block] = {}  # the caller's, by id
         self._allocations: dict[int, TxBlock] = {}  # by the index of their change
         self._tables: dict[str, TxTable] = {}
@@ -55,7 +55,7 @@ class Transaction:
         self._check_heap(block)
         block._check(0, 0)
         self._handles[id(block)] = block
-        return self._blocks.setdefault(block.address, TxBlock(self, hex(block.address), block.size, block.address))
+        return self._blocks.setdefault(block, TxBlock(self, block._handle or hex(block.address), block.size, block))
 
     def table(self, table: tables.Table | str) -> TxTable:
         """Return the transaction's view of a table."""
@@ -121,9 +121,9 @@ class Transaction:
                 self._validate()  # the address may come from a pointer that has changed since
             raise
         for index, block in self._allocations.items():
-            block._address = int(result["done"][index]["address"], 16)
+            block._block = blocks.from_json(self._origin, {**result["done"][index], "size": block.size})
         for handle in self._handles.values():
-            handle._freed |= self._blocks[handle.address]._freed
+            handle._freed |= self._blocks[handle]._freed
 
 
 def _spans(offset: int, size: int) -> range:
@@ -133,11 +133,11 @@ def _spans(offset: int, size: int) -> range:
 class TxBlock(blocks.Memory):
     """A block in a transaction. Reads see the transaction's own changes."""
 
-    def __init__(self, tx: Transaction, base: str, size: int, address: int | None) -> None:
+    def __init__(self, tx: Transaction, base: str, size: int, block: blocks.Block | None) -> None:
         super().__init__(size)
         self._tx = tx
         self._base = base
-        self._address = address
+        self._block = block  # None for a new one, until the commit
         self._reads: dict[tuple[int, int], bytearray] = {}
         self._updates: list[tuple[int, bytes | int]] = []  # written bytes and added numbers, in order
         self._spans: dict[int, list[int]] = {}  # positions in _updates, so that a read need not visit all
@@ -146,9 +146,9 @@ class TxBlock(blocks.Memory):
     def committed(self) -> blocks.Block:
         """The ordinary block, for use after the transaction."""
         self._check(0, 0)
-        if self._address is None:
+        if self._block is None:
             raise InvalidArgument("a new block has no address before the commit; return it from the function first")
-        return blocks.Block(self._tx._origin, self._address, self.size)
+        return blocks.Block(self._tx._origin, self._block.address, self.size, self._block._handle)
 
     def _read(self, offset: int, view: memoryview) -> None:
         self._tx._check_open()
@@ -173,9 +173,9 @@ class TxBlock(blocks.Memory):
     def _stored(self, start: int, end: int) -> bytearray:
         if (start, end) not in self._reads:
             data = bytearray(end - start)
-            if self._address is not None:
-                _transfer.read(self._tx._transport, [(self._address + start, memoryview(data))])
-                self._tx._conditions.append({"address": hex(self._address + start), "data": _wire.b64(data)})
+            if (block := self._block) is not None:
+                _transfer.read(self._tx._transport, [(block.address + start, memoryview(data))], block._handle)
+                self._tx._conditions.append({"address": block._at(start), "data": _wire.b64(data)})
             self._reads[start, end] = data
         return self._reads[start, end]
 

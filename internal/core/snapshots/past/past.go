@@ -117,7 +117,8 @@ func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
 	m := message.New(message.DUMP) // asks the company to describe the allocation at an address
 	m.Company, m.Address = id, a
 	x := state.Read(m) // the reply
-	return message.Allocation{Address: x.Address, Size: x.Size, State: message.Allocated, Blocks: x.Blocks}, x.Err()
+	extent, _ := state.Extent(x.Address)
+	return message.Allocation{Address: x.Address, Size: x.Size, State: message.Allocated, Blocks: x.Blocks, Handle: extent.Handle}, x.Err()
 }
 
 // ReadAt fills b with the data at address a (PAST1).
@@ -213,6 +214,7 @@ func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[messag
 					State:   x.State,
 					Blocks:  x.Blocks,
 					Acks:    x.Acks,
+					Handle:  x.Handle,
 				}
 				if !yield(allocation, nil) {
 					return
