@@ -91,7 +91,7 @@
 //	REPL10 After Ctrl-C or a declined question, nothing runs that the user entered before (question.go). Type-ahead never
 //	    answers a question.
 //	REPL11 After a failure, a script runs no command that would ask at a terminal, unless it says --yes. It changes no data while
-//	    it lacks a lock that it has asked for (failures.go).
+//	    it lacks a lock or a transaction that it has asked for (failures.go).
 //
 // # Goroutines
 //

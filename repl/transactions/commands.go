@@ -67,6 +67,7 @@ func begin(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+	clear(repl.StateOf[failedCommands](s))
 	return repl.Result{}, s.EnterTransaction(c, tx)
 }
 

@@ -10,5 +10,8 @@ func Feature() repl.Feature {
 		Values: map[string]string{
 			"--lock": "commit only if this lock is still held",
 		},
+
+		Failed:      noteFailedBegin,
+		BarsChanges: lacksTransaction,
 	}
 }
