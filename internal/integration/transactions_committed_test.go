@@ -8,7 +8,6 @@ import (
 	"dmalloc/internal/testing/testcluster"
 )
 
-// A session allocates at once, so its commit has no items for those changes.
 func TestCommittedListsTheCompaniesOfAllocations(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		ctx := t.Context()

@@ -1,0 +1,192 @@
+package integration_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/group"
+)
+
+// REPL11: whatever has failed, and wherever, the script then refuses what a terminal would ask about.
+func TestScriptRefusesToDestroyAfterAFailure(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		l.do("kv table t text int; kv put t key 1; ns add n; m 8 as block; w block 3 old; snap; w block 3 new")
+		failures := []string{
+			"kv export t " + filepath.Join(t.TempDir(), "missing", "t.csv"),
+			"kv exprot t t.csv",
+			"mistake",
+			"on 0 kv get t absent",
+			"watch 1ms --times 1 kv get t absent",
+		}
+		for _, failure := range failures {
+			for _, command := range []string{"kv drop t", "on 0 kv drop t", "kv rm t --prefix k", "ns rm n", "snap restore last", "kill 0"} {
+				if got := l.runScript(failure + "\n" + command); !strings.Contains(got, "was not run, because line 1 failed; to run it regardless, add --yes") {
+					t.Errorf("%s after %s:\n%s", command, failure, got)
+				}
+			}
+		}
+		if got := l.do("kv get t key; r block 3; doc ls n"); got != "1\nnew\n" {
+			t.Errorf("the refused commands have left %q", got)
+		}
+	})
+}
+
+func TestScriptDestroysWithConsent(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		for _, c := range []struct {
+			script string
+			yes    bool
+		}{
+			{script: "kv drop t"},
+			{script: "mistake; kv drop t --yes"},
+			{script: "mistake; set yes on; kv drop t"},
+			{script: "mistake; kv drop t", yes: true},
+		} {
+			l.do("kv table t text int")
+			_, _, said := l.run(repl.Options{Yes: c.yes}, c.script)
+			if tables := ok(l.conn.Tables(t.Context()))(t); len(tables) > 0 {
+				t.Errorf("%+v has not dropped the table:\n%s", c, said)
+			}
+		}
+	})
+}
+
+// REPL11: a script changes nothing without the lock or the transaction that it has asked for, not even with --yes.
+func TestScriptRefusesChangesWithoutItsLock(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		l.do("kv table t text int; kv put t key 0; m 8 as block")
+		held := ok(l.Dial(0).Lock(t.Context(), "busy", client.LockOptions{}))(t)
+		defer func() { check(t, held.Unlock(t.Context())) }()
+
+		changes := []string{
+			"kv put t key 1",
+			"on 0 kv put t key 1",
+			"begin; kv put t key 1; commit",
+			"add block 1",
+			"m 8",
+			strings.Repeat("kv put t key 1\n", 2*group.MinOps),
+		}
+		for _, failure := range []string{"lock busy", "lock free --ttl", "lock free --wiat 1s", "lock", "lock busy; lock free"} {
+			for _, change := range changes {
+				status, _, said := l.run(repl.Options{In: strings.NewReader(failure + "\n" + change), Yes: true})
+				if status != repl.ExitFailed || !strings.Contains(said, "cannot change data until") {
+					t.Errorf("%.40q after %s: status %d:\n%s", change, failure, status, said)
+				}
+			}
+		}
+		if got := l.runScript("begin transaction\nkv put t key 1\nrollback"); !strings.Contains(got, "because `begin` failed") {
+			t.Errorf("a change after a failed begin:\n%s", got)
+		}
+		if got := l.do("kv get t key; add block 0"); got != "0\n0\n" || len(ok(l.conn.Table(t.Context(), 0, 10))(t)) != 1 {
+			t.Errorf("the refused changes have left %q, and the allocations\n%s", got, l.do("t"))
+		}
+
+		for i, prelude := range []string{
+			"lock busy; unlock busy",
+			"lock free --ttl; lock free",
+			"lock free; lock free",
+			"lock ls extra words",
+			"begin transaction; rollback",
+		} {
+			said := l.runScript(fmt.Sprintf("%s\nkv put t key %d", prelude, i+1))
+			if got := l.do("kv get t key"); got != fmt.Sprintln(i+1) {
+				t.Errorf("the change after %q was refused:\n%s", prelude, said)
+			}
+		}
+	})
+}
+
+func TestScriptRefusesChangesAfterLosingItsLock(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		l.do("kv table t text int; kv put t key 0")
+		other := l.Dial(0)
+		lines := []string{"lock deploy --ttl 1s\n", "kv put t key 1\n"}
+		script := shellReader(func(p []byte) (int, error) {
+			if len(lines) == 0 {
+				return copy(p, "exit\n"), nil
+			}
+			if len(lines) == 1 {
+				check(t, other.ReleaseLock(t.Context(), "deploy", ok(other.GetLock(t.Context(), "deploy"))(t).Token))
+				time.Sleep(2 * time.Second) // past the next renewal
+			}
+			n := copy(p, lines[0])
+			lines = lines[1:]
+			return n, nil
+		})
+
+		_, _, said := l.run(repl.Options{In: script})
+		if got := l.do("kv get t key"); got != "0\n" || !strings.Contains(said, `because lock "deploy" was lost`) {
+			t.Errorf("the key is %q:\n%s", got, said)
+		}
+	})
+}
+
+func TestListingsReachTheirCount(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		const keys = client.MaxTableList + 10
+		l.do("kv table t text int; kv table large text text")
+		var puts []client.Put
+		for i := range keys {
+			puts = append(puts, client.Put{Key: fmt.Sprintf("k%05d", i), Value: []byte("1")})
+		}
+		ok(l.conn.TablePutBatch(t.Context(), "t", puts))(t)
+		for i := range 20 { // their bytes fill several pages
+			value := fmt.Appendf(nil, "%q", strings.Repeat("x", 512<<10))
+			ok(l.conn.TablePut(t.Context(), "large", fmt.Sprintf("k%05d", i), value, client.AnyVersion))(t)
+		}
+
+		for command, want := range map[string]int{
+			fmt.Sprint("kv ls t k ", keys-1):             keys - 1,
+			fmt.Sprint("kv ls t k ", 2*keys):             keys,
+			fmt.Sprint("kv ls t k --prefix k0 ", 2*keys): keys,
+			fmt.Sprint("begin; kv ls t k ", keys):        keys,
+			"kv ls large --values":                       20,
+		} {
+			_, out, said := l.run(repl.Options{Output: "csv"}, command)
+			rows := strings.Split(strings.TrimSpace(out), "\n")[1:]
+			if len(rows) != want {
+				t.Errorf("%s listed %d rows, want %d: %s", command, len(rows), want, said)
+			}
+			for i, row := range rows {
+				if !strings.HasPrefix(row, fmt.Sprintf("k%05d,", i)) {
+					t.Fatalf("%s: row %d is %.40q", command, i, row)
+				}
+			}
+		}
+	})
+}
+
+// The shell of a temporary cluster relies on this, to ask before it deletes the data of other programs.
+func TestNodesReportChangesByOthers(t *testing.T) {
+	for name, change := range map[string]func(*testing.T, *testcluster.API){
+		"HTTP":     func(t *testing.T, c *testcluster.API) { c.Do(t, "PUT /v1/memory/block hello") },
+		"Go":       func(t *testing.T, c *testcluster.API) { ok(c.Dial(0).Malloc(t.Context(), 8))(t) },
+		"register": func(t *testing.T, c *testcluster.API) { c.Do(t, `POST /write {"addr":1,"value":"x"}`) },
+	} {
+		testcluster.Subtest(t, name, func(t *testing.T) {
+			ctx, c := t.Context(), testcluster.NewAPI(t, 1, func(s *message.Settings) { s.Cluster = "00000000000000aa" })
+			options := c.Options()
+			options.Launcher = true
+			launcher := ok(client.Connect(ok(c.Heap().Directory(ctx))(t), 0, nil, nil, options))(t)
+			defer launcher.Close()
+			reported := func() bool { return ok(launcher.Nodes(ctx))(t)[0].ChangedByOthers }
+
+			block := ok(launcher.MallocNamed(ctx, 8, "block"))(t)
+			check(t, c.Dial(0).ReadAt(ctx, make([]byte, 8), block.Address))
+			c.Do(t, "GET /v1/memory/block")
+			if reported() {
+				t.Error("the launcher's own change, or a read, counts")
+			}
+			if change(t, c); !reported() {
+				t.Error("the change does not count")
+			}
+		})
+	}
+}
