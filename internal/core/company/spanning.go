@@ -22,7 +22,8 @@ func txnEnded(m *message.Message) Result {
 		m.Txn)
 }
 
-// reserve applies RESERVE, which reserves Size bytes for an allocation whose home is company Value.
+// reserve applies RESERVE, which reserves Size bytes for an allocation whose home is company Value. Its reply, like that
+// to COMMIT, is a message.AllocReply, whose Serial is in Value.
 func (c *Company) reserve(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
 		return txnEnded(m)
@@ -33,7 +34,7 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 			return *wrong("transaction %s has %d bytes of home %s at %s already; it cannot reserve %d of home %d, a company holds one extent of a transaction",
 				m.Txn, r.size, t.company, c.addr(t.at), m.Size, m.Value)
 		}
-		return Result{Address: c.addr(t.at), Size: r.size, Txn: m.Txn, Acks: r.acks}
+		return Result{Address: c.addr(t.at), Size: r.size, Value: r.serial, Txn: m.Txn, Acks: r.acks}
 	}
 
 	if !c.fits(e, m.Size) {
@@ -45,10 +46,10 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 	}
 
 	at := c.at(a)
-	r := record{at: at, state: message.Reserved, acks: c.requestedAcks(m), size: m.Size}
+	r := record{at: at, state: message.Reserved, acks: c.requestedAcks(m), size: m.Size, serial: c.issueSerial(e)}
 	c.insertRecord(r, &txnLink{txn: m.Txn, at: at, company: message.CompanyID(m.Value)})
 	c.logChange(e, m, a, m.Size)
-	return Result{Address: a, Size: m.Size, Txn: m.Txn, Acks: r.acks}
+	return Result{Address: a, Size: m.Size, Value: r.serial, Txn: m.Txn, Acks: r.acks}
 }
 
 // commit applies COMMIT, which creates the allocation at its home. It takes addresses for all m.Size bytes here, but charges only the
@@ -95,7 +96,7 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 		next += message.Addr(b.Size)
 	}
 
-	r := record{at: c.at(a), state: message.Allocated, isHome: true, acks: c.requestedAcks(m), size: m.Size}
+	r := record{at: c.at(a), state: message.Allocated, isHome: true, acks: c.requestedAcks(m), size: m.Size, serial: c.issueSerial(e)}
 	t := &txnLink{txn: m.Txn, at: r.at, company: c.cfg.ID, start: a, blocks: blocks}
 	if hasName(e, m) {
 		return c.prepareNamed(e, m, r, t) // inserts the record, but keeps it invisible until the directory grants the name
@@ -107,7 +108,7 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 
 func (c *Company) commitResult(r record) Result {
 	t := c.linkAt(r.at)
-	return Result{Address: t.start, Size: r.size, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
+	return Result{Address: t.start, Size: r.size, Value: r.serial, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
 }
 
 // confirm applies CONFIRM, which turns a reservation into a part. m.Address is the start of the whole allocation, at its home.
@@ -202,7 +203,7 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 		return c.awaitName(r.at)
 	}
 	x := c.commitResult(r)
-	return WithView(x, message.OutcomeReply{Committed: true, Size: x.Size, Tag: c.Tag(x.Address)})
+	return WithView(x, message.OutcomeReply{Committed: true, Size: x.Size, Tag: c.Tag(x.Address), Serial: r.serial})
 }
 
 // drop applies DROP, which frees this company's part of an allocation that was freed at its home.
