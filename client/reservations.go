@@ -78,7 +78,9 @@ func (tx *Tx) reserve(ctx context.Context, size uint64, acks message.Acks) (mess
 		}
 
 		tx.h.noteReply(ctx, c, a, 0) // updates the estimate of c's free space; 0, because the reply already counts this block
-		tx.add(message.Item{Kind: message.TakeBlock, Of: m.Txn, Size: size}, a.Address)
+		handle := tx.h.handleIn(a, a.Address, size)
+		take := message.Item{Kind: message.TakeBlock, Of: m.Txn, Size: size}
+		tx.items = append(tx.items, txItem{Item: take, at: a.Address, serial: handle.Serial})
 
 		home, _ := a.Address.Company() // after a referral, it is not c
 		block := message.Block{Address: a.Address, Size: size, Company: home, Behind: a.Address}
@@ -88,6 +90,7 @@ func (tx *Tx) reserve(ctx context.Context, size uint64, acks message.Acks) (mess
 			State:   message.Allocated,
 			Blocks:  tx.h.withNodes([]message.Block{block}),
 			Acks:    acks,
+			Handle:  handle,
 		}, nil
 	}
 }
@@ -100,6 +103,13 @@ func (tx *Tx) reservationAt(a message.Addr) *txItem {
 		}
 	}
 	return nil
+}
+
+// reachedBy reports whether x, a TakeBlock item, is the block that ctx means by the address a. It is not if ctx has the handle of an
+// earlier allocation there. No company checks that for a read of a reserved block.
+func (x *txItem) reachedBy(ctx context.Context, a message.Addr) bool {
+	r := referenceAt(ctx, a)
+	return r == nil || r.Serial == 0 || r.Serial == x.serial
 }
 
 // releaseReservations releases the space reserved by a transaction that does not commit. Those that it cannot reach expire. It

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -25,6 +26,12 @@ type newBlock struct {
 	name        string      // the name that Commit must give it; "" if there is none
 	allocated   bool        // it is no longer a reservation, so it must be freed unless the session commits
 	freed       bool        // the session has freed it again, so the commit omits it
+}
+
+// onlyItself returns a context in which the block's address reaches no other allocation.
+func (b *newBlock) onlyItself(ctx context.Context) context.Context {
+	ctx, _ = WithHandles(ctx, b.Handle) // only several handles can conflict
+	return ctx
 }
 
 // Malloc allocates size bytes in one company when the transaction commits. Until then they are reserved, and other clients see
@@ -85,7 +92,7 @@ func (s *Session) Lookup(ctx context.Context, a message.Addr) (message.Allocatio
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	if x := s.tx.reservationAt(a); x != nil && !s.ended {
+	if x := s.tx.reservationAt(a); x != nil && !s.ended && x.reachedBy(ctx, a) {
 		return s.blocks[x.at].Allocation, nil
 	}
 	return s.h.Lookup(ctx, a)
@@ -98,7 +105,7 @@ func (s *Session) Named(ctx context.Context, name string) (message.Addr, error) 
 		return 0, err
 	}
 	if b := s.named[name]; b != nil && !s.ended {
-		return b.Address, nil
+		return b.Address, byname.From(ctx).Hold(b.Handle) // which confines the offsets from the name to the block
 	}
 	return s.h.Named(ctx, name)
 }
@@ -143,7 +150,7 @@ func (s *Session) assignNames(ctx context.Context) error {
 		})
 		b.allocated = err == nil || outcomeUnknown(err)
 		if err == nil {
-			err = s.h.Name(ctx, name, b.Address)
+			err = s.h.Name(b.onlyItself(ctx), name, b.Address)
 		}
 		if err != nil {
 			return message.Errorf(message.Aborted, "the transaction was aborted, because %s could not be allocated: %v", message.Quote(name), err)
@@ -182,7 +189,7 @@ func (s *Session) releaseBlocks(ctx context.Context, committed bool) error {
 			return nil
 		}
 
-		err := s.h.Free(ctx, b.Address)
+		err := s.h.Free(b.onlyItself(ctx), b.Address)
 		switch message.CodeOf(err) {
 		case message.Done, message.AlreadyFree, message.NotAllocated:
 			return nil

@@ -77,10 +77,11 @@ const (
 
 // TxResult is the result of a TxChange.
 type TxResult struct {
-	Address *message.Addr `json:"address,omitempty"`        // of memory
-	Key     string        `json:"key,omitempty"`            // of a table
-	Version uint64        `json:"version,omitempty,string"` // the key's new version; 0 if it was removed or has been changed since
-	item    int           // 1 + the index in Tx.items of the item that sets the key, or 0 if none does; for fillVersions
+	Address *message.Addr  `json:"address,omitempty"`        // of memory
+	Handle  message.Handle `json:"handle,omitzero"`          // of the allocation that a TxMalloc has made
+	Key     string         `json:"key,omitempty"`            // of a table
+	Version uint64         `json:"version,omitempty,string"` // the key's new version; 0 if it was removed or has been changed since
+	item    int            // 1 + the index in Tx.items of the item that sets the key, or 0 if none does; for fillVersions
 }
 
 // FailedCheck is the error of a transaction in which a check failed. Its code is Conflict.
@@ -347,7 +348,10 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 	case TxAdd:
 		err = tx.Add(a, x.Delta)
 	case TxMalloc:
-		a, err = tx.Malloc(x.Size)
+		var block message.Allocation
+		block, err = tx.malloc(tx.ctx, x.Size)
+		a = block.Address
+		r.Handle = block.Handle
 	case TxFree:
 		err = tx.Free(a)
 

@@ -60,6 +60,7 @@ type txItem struct {
 	at      message.Addr
 	company message.CompanyID  // where a key is stored; 0 for an item about memory
 	named   *message.Reference // the lookup from which at came, or nil
+	serial  uint64             // of the block that a TakeBlock allocates
 }
 
 // txBackoff limits the random pause before a transaction is tried again.
@@ -141,7 +142,8 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 	b := make([]byte, to-from)
 	allocatesRange := func(i int) bool {
 		x := &tx.items[i]
-		return x.Kind == message.TakeBlock && x.at <= from && uint64(to-x.at) <= x.Size // TakeBlock is an allocation
+		inside := x.at <= from && uint64(to-x.at) <= x.Size
+		return x.Kind == message.TakeBlock && inside && x.reachedBy(ctx, a) // TakeBlock is an allocation
 	}
 	if !slices.ContainsFunc(tx.blocksNear(from, to), allocatesRange) {
 		if err := tx.h.ReadAt(ctx, b, from); err != nil {
@@ -549,8 +551,9 @@ func (tx *Tx) free(ctx context.Context, a message.Addr) error {
 		return err
 	}
 	lookup := tx.h.lookupStored
-	reserved := tx.session != nil && tx.reservationAt(a) != nil
-	if reserved {
+	reserved := tx.reservationAt(a)
+	freesOwnBlock := tx.session != nil && reserved != nil && reserved.reachedBy(ctx, a)
+	if freesOwnBlock {
 		lookup = tx.session.Lookup
 	}
 	x, err := lookup(ctx, a)
@@ -561,8 +564,8 @@ func (tx *Tx) free(ctx context.Context, a message.Addr) error {
 		return message.Errorf(message.InvalidArgument, "%s is inside the allocation that starts at %s; free the start address instead", a, x.Address)
 	}
 
-	if reserved {
-		tx.session.freeReserved(tx.reservationAt(a))
+	if freesOwnBlock {
+		tx.session.freeReserved(reserved)
 		return nil
 	}
 	if tx.h.preallocates() {
