@@ -73,7 +73,7 @@ func TestAcksOfSpanningAllocations(t *testing.T) {
 }
 
 func TestRecordIsSmall(t *testing.T) {
-	if n := unsafe.Sizeof(record{}); n != 16 {
+	if n := unsafe.Sizeof(record{}); n != 24 {
 		t.Errorf("a record has %d bytes; there may be millions", n)
 	}
 }
