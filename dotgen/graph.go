@@ -39,8 +39,11 @@ func newGraph(name string, options ...string) *dot.Graph {
 // write returns a graph's DOT text after a header that describes it. The header has nothing volatile, such as a timestamp.
 func write(g *dot.Graph, title string) string { return header(title) + g.String() }
 
+// Signature begins every graph, and tells its file from a DOT file that a user has written.
+const Signature = "// dmalloc: "
+
 func header(title string) string {
-	return "// dmalloc: " + title + ". View this file with xdot, or render it with dot -Tsvg.\n"
+	return Signature + title + ". View this file with xdot, or render it with dot -Tsvg.\n"
 }
 
 // box adds a graph node. id must be unique in the graph, and is also written as an attribute.

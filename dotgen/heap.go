@@ -2,7 +2,6 @@ package dotgen
 
 import (
 	"slices"
-	"strings"
 
 	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/internal/core/observe/picture"
@@ -97,19 +96,8 @@ func DrawHeap(in Heap) string {
 		d.row(row, y)
 		y += row.height
 	}
-	graph := d.finish("allocations", height)
-
-	if slices.ContainsFunc(sections, func(s section) bool { return s.Map != nil && s.Restricted }) {
-		return confidentialHeader + graph
-	}
-	return header("allocations") + graph
+	return header("allocations") + d.finish("allocations", height)
 }
-
-// confidentialHeader starts a graph that shows bytes from a cluster with access control. IsConfidential recognizes it.
-var confidentialHeader = header("allocations") + "// Confidential: this graph may contain data of a cluster that requires a token or a certificate.\n"
-
-// IsConfidential reports whether a graph may contain data that not every user of this machine may read.
-func IsConfidential(graph string) bool { return strings.HasPrefix(graph, confidentialHeader) }
 
 // sectionsOf returns the companies of the state, and any others that have a map.
 func sectionsOf(in Heap) []section {

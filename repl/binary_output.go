@@ -9,13 +9,13 @@ import (
 
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 	"dmalloc/repl/internal/userfile"
 )
 
-// `snap save SNAPSHOT -` and the export commands with the file name "-" write a file to standard output. Any other output there
-// would corrupt that file. The shell therefore scans its commands in advance, and if it finds such a command, it prints all other
-// results to standard error. Commands from a pipe cannot be scanned, so such a command fails if the shell has already printed
-// to standard output.
+// A command whose FILE is "-" or /dev/stdout writes that file to standard output. Any other output there would corrupt it. The shell
+// therefore scans its commands in advance, and if it finds such a command, it prints all other results to standard error. Commands
+// from a pipe cannot be scanned, so such a command fails if the shell has already printed to standard output.
 
 // lookAhead scans the commands of -c, and a script that is a regular file, before any of them runs. It looks for a command that
 // writes a file to standard output. In a script it also looks for `log`, which must see the earlier lines as separate requests.
@@ -52,9 +52,7 @@ func (s *Shell) reserveOutput(line string) {
 		return
 	}
 
-	// Parsing is slow, so first check whether the line contains the name of such a subcommand at all.
-	mentioned := func(subcommand string) bool { return strings.Contains(line, subcommand) }
-	if !slices.ContainsFunc(stdoutWords, mentioned) {
+	if !mayNameStdout(line) { // parsing is slow
 		return
 	}
 
@@ -67,13 +65,23 @@ func (s *Shell) reserveOutput(line string) {
 	}
 }
 
-// writesFileToStdout reports whether the command has the file name "-", and takes that to mean standard output.
-func (c *Command) writesFileToStdout() bool {
-	if c.Verb == nil || !slices.Contains(c.Args, Word{Text: Stdio}) {
-		return false
+// mayNameStdout reports whether a line has a word that ends in "-", or a path below /dev or /proc.
+func mayNameStdout(line string) bool {
+	if strings.Contains(line, "/dev/") || strings.Contains(line, "/proc/") {
+		return true
 	}
-	use := fileUses[c.Verb.Name+" "+c.Args[0].Text]
-	return use&FileStdout != 0
+	for rest, found := line, true; found; {
+		_, rest, found = strings.Cut(rest, Stdio)
+		if found && (rest == "" || strings.IndexByte(Spaces+";", rest[0]) >= 0) {
+			return true
+		}
+	}
+	return false
+}
+
+// writesFileToStdout reports whether a FILE of the command is standard output.
+func (c Command) writesFileToStdout() bool {
+	return c.Verb != nil && c.check() == nil && c.writesFiles() && slices.ContainsFunc(c.files, userfile.IsStdout)
 }
 
 // reserve sends all later results to standard error, unless standard output has been written to.
@@ -83,12 +91,12 @@ func (c *Console) reserve() {
 	c.reserved = c.reserved || !c.written
 }
 
-// Binary returns standard output as a writer for one file, and keeps everything else out of it.
-func (c *Console) Binary() (io.Writer, error) {
+// binary returns standard output as a writer for one file, and keeps everything else out of it.
+func (c *Console) binary() (io.Writer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.written {
-		return nil, message.Errorf(message.InvalidArgument, "cannot write the snapshot to standard output: an earlier command already wrote there, which would corrupt it; name a file, or pass the commands with -c: dmalloc shell -c 'snap; snap save last -'")
+		return nil, message.Errorf(message.InvalidArgument, "cannot write the file to standard output: an earlier command already wrote there, which would corrupt it; name a file, or pass the commands with -c, as in dmalloc shell -c 'snap; snap save last -'")
 	}
 	c.reserved = true
 	return binaryWriter{c}, nil
@@ -103,30 +111,19 @@ func (w binaryWriter) Write(p []byte) (int, error) {
 	return w.c.writeOut(p)
 }
 
-// CheckSnapshotOutput refuses a standard output that cannot take a snapshot: a terminal, or the pipe or file that
-// standard error also writes to.
-func CheckSnapshotOutput(stdout, stderr io.Writer) error {
-	if IsTerminal(stdout) {
-		return message.Errorf(message.InvalidArgument, "cannot write a binary snapshot to a terminal; name a file, or redirect standard output to a file or a pipe")
-	}
-
-	out, outIsFile := stdout.(*os.File)
-	diagnostics, errIsFile := stderr.(*os.File)
-	if !outIsFile || !errIsFile {
-		return nil
-	}
-
-	outInfo, outErr := out.Stat()
-	errInfo, errErr := diagnostics.Stat()
-	sameFile := outErr == nil && errErr == nil && os.SameFile(outInfo, errInfo)
-	if sameFile && outInfo.Mode()&os.ModeCharDevice == 0 { // a device such as /dev/null may take both
-		return message.Errorf(message.InvalidArgument, "cannot write the snapshot: standard error is redirected to the same place, so messages would corrupt it; remove 2>&1, or name a file")
-	}
-	return nil
-}
-
 // Stdio is the file name that selects standard input or standard output.
-const Stdio = "-"
+const Stdio = userfile.Stdio
+
+// IsStdout reports whether a file name stands for standard output, as "-" and /dev/stdout do.
+func IsStdout(name string) bool { return userfile.IsStdout(name) }
+
+// OutputName returns the name of a file that has been written, for a result.
+func OutputName(name string) string {
+	if name == Stdio {
+		return "standard output"
+	}
+	return format.Escape(name, false)
+}
 
 // OpenStream opens the named file for reading, or standard input if name is an unquoted "-". It also returns a function that closes
 // the stream. Error messages use subject to name the expected content, and example as a sample command.
@@ -159,19 +156,34 @@ func (s *Shell) OpenStream(c *Call, name string, quoted bool, subject, example s
 	return in, func() { _ = in.Close() }, nil
 }
 
-// WriteOutput calls write with standard output. Unless that is a terminal, nothing else is printed there.
-func (s *Shell) WriteOutput(write func(io.Writer) error) (err error) {
-	var out io.Writer = s.Console
-	if !s.Console.outIsTerminal {
-		if out, err = s.Console.Binary(); err != nil {
-			return message.Errorf(message.InvalidArgument, "cannot export to standard output: an earlier command already wrote there; name a file, or pass the commands with -c")
+// SaveFile writes the FILE of a command, as userfile.Save does. If that is standard output and no terminal, all results go to
+// standard error from then on.
+func (s *Shell) SaveFile(name string, o userfile.Options, write func(io.Writer) error) error {
+	if !userfile.IsStdout(name) {
+		return userfile.Save(name, o, write)
+	}
+	if o.Archive {
+		if err := userfile.CheckArchiveOutput(s.Options.Out, s.Options.Err); err != nil {
+			return err
 		}
 	}
 
-	err = write(out)
+	err := s.writeOutput(write)
 	s.Console.Flush()
 	if err != nil {
 		return err
 	}
 	return s.Console.Err()
+}
+
+// writeOutput calls write with standard output.
+func (s *Shell) writeOutput(write func(io.Writer) error) error {
+	if s.Console.outIsTerminal {
+		return userfile.WriteEscaped(s.Console, write)
+	}
+	out, err := s.Console.binary()
+	if err != nil {
+		return err
+	}
+	return write(out)
 }

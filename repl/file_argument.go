@@ -21,6 +21,9 @@ func (c *Command) checkFiles(forms []form) (err error) {
 			if c.Args[i].Text, err = c.fileName(w); err != nil {
 				return err
 			}
+			if err := c.checkNotSubcommand(i); err != nil {
+				return err
+			}
 			c.files = append(c.files, c.Args[i].Text)
 		}
 	}
@@ -38,6 +41,12 @@ func (c *Command) checkFiles(forms []form) (err error) {
 	return nil
 }
 
+// writesFiles reports whether the command writes its FILE, rather than only reading it.
+func (c *Command) writesFiles() bool {
+	use := fileUses[c.FullName()]
+	return use&FileStdout != 0 || use&(FileSafe|FileStdin) == 0
+}
+
 // fileName returns the path that a word names. It refuses the syntax of other shells, such as wildcards and redirections,
 // because it would silently create a file with a surprising name. Quoted names and existing files are taken literally.
 func (c *Command) fileName(w Word) (string, error) {
@@ -48,6 +57,9 @@ func (c *Command) fileName(w Word) (string, error) {
 	if c.Verb.Name == KeysVerb && isKeyPattern(name) { // even if it is quoted, because Redis users quote their patterns
 		return "", message.Errorf(message.InvalidArgument, "`keys FILE` saves the public keys for receipts and does not match patterns such as %s; to list the keys of a table, run `kv ls TABLE`", message.Quote(name))
 	}
+	if w.Quoted && name == Stdio {
+		return "./" + name, nil
+	}
 	if w.Quoted {
 		return name, nil
 	}
@@ -55,9 +67,9 @@ func (c *Command) fileName(w Word) (string, error) {
 	// why is the reason to suspect that the word was not meant as a file name.
 	var why string
 	switch {
-	case name == "-" && fileUses[c.FullName()]&(FileStdin|FileStdout) != 0:
+	case name == Stdio && (c.writesFiles() || fileUses[c.FullName()]&FileStdin != 0):
 		return name, nil
-	case name == "-":
+	case name == Stdio:
 		return "", message.Errorf(message.InvalidArgument, "%s cannot use standard input or output as its FILE; name a file (./- is a file named -)", c.FullName())
 	case strings.ContainsAny(w.Text, "*?"):
 		why = "this shell has no wildcards"

@@ -3,6 +3,7 @@ package repl
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"dmalloc/client"
@@ -67,6 +68,21 @@ func (c *Command) otherMeaning(name string) string {
 		return "it proves only the last change"
 	}
 	return ""
+}
+
+// commonSubcommands are the words that users try after a command whose only argument is a FILE.
+var commonSubcommands = []string{
+	"add", "all", "check", "create", "delete", "export", "get", "help", "info", "last", "list", "ls", "new", "off", "on", "print",
+	"rm", "rotate", "save", "set", "show", "start", "status", "stop", "verify",
+}
+
+// checkNotSubcommand refuses argument i as a FILE if it stands where a subcommand would, and looks like one.
+func (c *Command) checkNotSubcommand(i int) error {
+	w := c.Args[i]
+	if i > 0 || !slices.Contains(commonSubcommands, strings.ToLower(w.Text)) {
+		return nil
+	}
+	return c.NotAFile(w, "it has no such subcommand (see `h "+c.Verb.Name+"`)")
 }
 
 // NotAFile refuses w as a file name for the given reason, unless it is quoted or that file exists.

@@ -73,7 +73,7 @@ func TestAsksBeforeReplacingSnapshotFile(t *testing.T) {
 		after, _ := os.ReadFile("backup")
 		return asked, string(after) == string(before)
 	}
-	for _, line := range []string{"kv get t k backup", "r _ backup", "d _ backup", "reg r 1 backup", `doc r todo/a "backup"`, "snap r last _ backup", "keys backup", "graph backup"} {
+	for _, line := range []string{"kv get t k backup", "r _ backup", "d _ backup", "reg r 1 backup", `doc r todo/a "backup"`, "snap r last _ backup", "keys backup"} {
 		for _, answer := range []string{"no", "yes", ""} {
 			if asked, intact := run(line, answer); asked != (answer != "") || intact != (answer == "no") {
 				t.Errorf("%s, answer %q: asked %v, backup intact %v", line, answer, asked, intact)

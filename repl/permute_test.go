@@ -77,7 +77,7 @@ func (s sample) arguments() []string {
 // outcome runs a line on a new stub, and returns all that it printed and asked for. It fails the test on a panic.
 func outcome(t *testing.T, line string) string {
 	t.Helper()
-	if err := userfile.Write("sample.json", []byte(`{"entries":[]}`)); err != nil {
+	if err := userfile.Save("sample.json", userfile.Options{}, userfile.Bytes([]byte(`{"entries":[]}`))); err != nil {
 		t.Fatal(err)
 	}
 	f := stub.WithTables(stub.New())

@@ -86,7 +86,7 @@ const nodeValue = "a node as listed by `nodes` (1 or n1), or leader for the lead
 var values = map[string]string{
 	"ADDRESS":    "a hexadecimal (0x…) or decimal address, an allocation's name (see `name`), or _ for the last address that m, t or d printed. Append +N for an offset, as in _+16",
 	"SIZE":       "a number of bytes, such as 100, 4k or 1MiB",
-	"FILE":       "a file name. Quote it if it contains spaces, * or ?, and write ./123 if it looks like a number",
+	"FILE":       "a file name. Quote it if it contains spaces, * or ?, and write ./123 if it looks like a number. In a command that writes FILE, - means standard output",
 	"ID":         nodeValue,
 	"NODE":       nodeValue,
 	"COMPANY":    "a company number, as listed by `companies`",

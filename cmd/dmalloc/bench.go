@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"io"
 	"os"
 	"runtime/pprof"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"dmalloc/certs"
 	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/rig"
+	"dmalloc/repl"
 )
 
 // benchFlags are the flags of `dmalloc bench`.
@@ -110,24 +112,33 @@ func (f *benchFlags) run(cmd *cobra.Command, args []string) error {
 		f.up.nodes = 5
 	}
 
-	if f.profile != "" {
-		file, err := os.Create(f.profile)
-		if err != nil {
-			return exit{exitUsage, err}
-		}
-		defer file.Close()
-		if err := pprof.StartCPUProfile(file); err != nil {
-			return exit{exitFailed, err}
-		}
-		defer pprof.StopCPUProfile()
+	if f.profile == "" {
+		return f.measure(cmd.Context(), workload, mix)
 	}
 
-	session, err := f.open(cmd.Context(), mix)
+	var failure error
+	err = repl.ReplaceFile(f.profile, func(w io.Writer) error {
+		if err := pprof.StartCPUProfile(w); err != nil {
+			return err
+		}
+		defer pprof.StopCPUProfile()
+		failure = f.measure(cmd.Context(), workload, mix) // the profile of a failed run is kept too
+		return nil
+	})
+	if err != nil {
+		return exit{exitUsage, err}
+	}
+	return failure
+}
+
+// measure runs a workload.
+func (f *benchFlags) measure(ctx context.Context, workload string, mix bench.Mix) error {
+	session, err := f.open(ctx, mix)
 	if err != nil {
 		return startExit(err)
 	}
 	defer session.Close()
-	if err := session.Measure(cmd.Context(), workload); err != nil {
+	if err := session.Measure(ctx, workload); err != nil {
 		return exit{exitFailed, err}
 	}
 	return nil

@@ -2,7 +2,10 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
@@ -35,8 +38,24 @@ func docsCommand() *cobra.Command {
 			if err := os.MkdirAll(args[1], 0o755); err != nil {
 				return exit{exitFailed, err}
 			}
-			return doc.GenMarkdownTree(cmd.Root(), args[1])
+			return writeMarkdownPages(cmd.Root(), args[1])
 		},
 	}
 	return cmd
+}
+
+// writeMarkdownPages writes a page for cmd, and one for each command below it. Unlike doc.GenMarkdownTree, it leaves read-only files
+// alone.
+func writeMarkdownPages(cmd *cobra.Command, dir string) error {
+	for _, sub := range cmd.Commands() {
+		if !sub.IsAvailableCommand() || sub.IsAdditionalHelpTopicCommand() {
+			continue
+		}
+		if err := writeMarkdownPages(sub, dir); err != nil {
+			return err
+		}
+	}
+
+	name := strings.ReplaceAll(cmd.CommandPath(), " ", "_") + ".md" // as in the links between the pages
+	return repl.ReplaceFile(filepath.Join(dir, name), func(w io.Writer) error { return doc.GenMarkdown(cmd, w) })
 }

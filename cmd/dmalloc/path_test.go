@@ -39,6 +39,11 @@ func TestGraphFlag(t *testing.T) {
 	if d.Set("cluster=") == nil || d.Set("") == nil {
 		t.Error("a picture without a file was taken")
 	}
+	for _, guess := range []string{"cluster", "election", "on"} {
+		if d.Set(guess) == nil {
+			t.Errorf("%s was taken as a file name", guess)
+		}
+	}
 	for text, want := range map[string]string{"clustr=x.dot": "cluster=x.dot", "Election=x.dot": "elections=x.dot"} {
 		if err := d.Set(text); err == nil || !strings.Contains(err.Error(), "did you mean "+want+"?") || !strings.Contains(err.Error(), "./"+text) {
 			t.Errorf("%s: %v", text, err)

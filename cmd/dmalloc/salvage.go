@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/internal/server/snapshots/salvage"
 	"dmalloc/message"
+	"dmalloc/repl"
 )
 
 // snapSalvageCommand builds a snapshot file from the data directories of a stopped cluster.
@@ -41,7 +42,7 @@ written to standard output.`,
 			}
 
 			var report *salvage.Report
-			err := writeSnapshotFile(file, func(w io.Writer) (err error) {
+			err := repl.ReplacePrivateFile(file, func(w io.Writer) (err error) {
 				report, err = salvage.Write(w, dirs, time.Now())
 				return err
 			})
@@ -78,11 +79,8 @@ func isBelow(inner, outer string) bool {
 
 // printSalvage prints which parts of the data a salvage has saved.
 func printSalvage(r *salvage.Report, file string) error {
-	out := os.Stdout
-	if file == "-" {
-		out = os.Stderr
-		file = "standard output"
-	}
+	out := reportStream(file)
+	file = repl.OutputName(file)
 
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	for _, p := range r.Parts {

@@ -174,11 +174,19 @@ func (d *graphFiles) Set(text string) error {
 			return fmt.Errorf("unknown graph %s; did you mean %s=%s? For a file with that name, write ./%s", message.Quote(view), near, file, text)
 		}
 	}
+	if slices.Contains(graphKinds, text) {
+		return fmt.Errorf("missing file name, as in --graph %s=%[1]s.dot", text)
+	}
 	if g.file == "" {
 		return errors.New("missing file name, as in --graph cluster=cluster.dot")
 	}
 	if err := (*path)(&g.file).Set(g.file); err != nil { // expands a leading ~
 		return err
+	}
+	if g.file == text { // a word after WHAT= is certainly a file name
+		if err := admin.CheckGraphName(text); err != nil {
+			return err
+		}
 	}
 	*d = append(*d, g)
 	return nil

@@ -21,16 +21,13 @@ func sysdumpCommand() *cobra.Command {
 		Use:   "sysdump --connect HOST:PORT FILE",
 		Short: "collect diagnostics from every node into a .tar.gz archive",
 		Long: `Collect diagnostics from every node into one archive. No majority is required: one reachable node is enough. The file
-problems.txt in the archive lists the nodes that did not respond.
+problems.txt in the archive lists the nodes that did not respond. If FILE is -, the archive is written to standard output.
 
 ` + sysdump.Contents,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if address == "" {
 				return usage("no cluster address: use --connect HOST:PORT or set DMALLOC_CONNECT (`nodes` lists the addresses)")
-			}
-			if args[0] == "-" {
-				return usage("sysdump cannot write to standard output; specify a file, such as sysdump.tar.gz")
 			}
 
 			opts, err := clientOptions(dir, certs.Client)
@@ -55,7 +52,7 @@ problems.txt in the archive lists the nodes that did not respond.
 				return exit{exitFailed, err}
 			}
 
-			fmt.Printf("wrote %d files from %d nodes to %s\n", sum.Files, sum.Nodes, args[0])
+			fmt.Fprintf(reportStream(args[0]), "wrote %d files from %d nodes to %s\n", sum.Files, sum.Nodes, repl.OutputName(args[0]))
 			for _, p := range sum.Problems {
 				fmt.Fprintf(os.Stderr, "dmalloc: not collected: %s\n", p)
 			}

@@ -188,20 +188,17 @@ func exportSnapshot(stores *snapshots.Offline, name image.Name, since, file stri
 		return err
 	}
 
-	err = writeSnapshotFile(file, write)
-	if err == nil && file != "-" {
+	err = repl.ReplacePrivateFile(file, write)
+	if err == nil && !repl.IsStdout(file) {
 		fmt.Printf("saved %.8s to %s: %s\n", name, file, message.RoughSize(size))
 	}
 	return err
 }
 
-// writeSnapshotFile replaces a file atomically, or writes to standard output for -.
-func writeSnapshotFile(file string, write func(io.Writer) error) error {
-	if file != "-" {
-		return repl.ReplacePrivateFile(file, write)
+// reportStream returns where a command that has written a file reports it: standard output, unless the file went there.
+func reportStream(file string) io.Writer {
+	if repl.IsStdout(file) {
+		return os.Stderr
 	}
-	if err := repl.CheckSnapshotOutput(os.Stdout, os.Stderr); err != nil {
-		return err
-	}
-	return write(os.Stdout)
+	return os.Stdout
 }

@@ -14,8 +14,9 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 
 	"dmalloc/internal/core/snapshots/translog"
-	"dmalloc/internal/launcher"
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
+	"dmalloc/repl"
 )
 
 // A witness remembers the last checkpoint of each company's receipt log, which is the log's size and root hash as signed by
@@ -141,7 +142,7 @@ func (w *witnessRunner) begin(ctx context.Context, name string) error {
 }
 
 func (w *witnessRunner) save() error {
-	if err := launcher.ReplaceFile(w.file, w.witness.Text()); err != nil {
+	if err := repl.ReplacePrivateFile(w.file, atomicfile.Bytes(w.witness.Text())); err != nil {
 		return exit{exitUsage, fmt.Errorf("save the witness state: %w", err)}
 	}
 	return nil
@@ -276,7 +277,7 @@ func (w *witnessRunner) reportFailure(s checkpointResult, err error) bool {
 func saveEvidence(file, text string) error {
 	old, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return launcher.ReplaceFile(file, []byte(text))
+		return repl.ReplacePrivateFile(file, atomicfile.Bytes([]byte(text)))
 	}
 	if err == nil && string(old) != text {
 		return fmt.Errorf("%s already contains other evidence", file)

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/dotgen"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -47,9 +46,6 @@ func TestGraphShowsTheHeap(t *testing.T) {
 		a.Do(t, "DELETE /v1/allocations/0x500000001000", "DELETE /v1/allocations/third")
 		got := a.Do(t, `PUT /v1/tables/notes {"keys":"text","type":"text"}`, `PUT /v1/tables/notes/a "text"`, graph)
 		graphHas(t, got, "!empty", `id="tables_0x`, "in tables and documents", "last: a key changed")
-		if dotgen.IsConfidential(got) {
-			t.Error("the graph of a cluster that everyone may read is confidential")
-		}
 	})
 }
 

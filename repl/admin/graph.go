@@ -13,6 +13,7 @@ import (
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/userfile"
 )
 
 // maxFollowed limits the files that `graph --follow` updates in one shell.
@@ -28,7 +29,8 @@ func graphVerb() repl.Verb {
 		Each:    []string{"open xdot on a graph that follows the cluster", "write the graph to a DOT file"},
 		More: "The xdot window closes when the shell exits. The graph of a trace is a sequence diagram of the last " +
 			"command that was traced. The window shows the main steps of a long trace, and a file that is written once " +
-			"has the others too. To write a file that is named like a graph, write ./cluster. With --follow, the " +
+			"has the others too. FILE needs an extension or a directory, as in heap.dot or ./heap, and - is standard output. " +
+			"An existing file is replaced only if it is empty or dmalloc drew it. With --follow, the " +
 			"shell rewrites the file in the background after every change, until the shell exits or you run `graph` on " +
 			"the same FILE without --follow. The allocations graph shows the blocks of each company in address order, " +
 			"the free ranges (holes) between them, and the space of tables and documents: as a bar that is to scale, " +
@@ -64,6 +66,12 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return openXdot(s, c, draw, watch, view)
 	}
 
+	if !c.Args[0].Quoted {
+		if err := CheckGraphName(name); err != nil {
+			return repl.Result{}, err
+		}
+	}
+
 	// A new graph ends the updates of an earlier `graph --follow` on the same file.
 	if stop := repl.StateOf[followed](s)[name]; stop != nil {
 		stop()
@@ -76,11 +84,11 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
-		if err := writeGraph(name, dot, time.Time{}); err != nil {
+		if err := writeGraph(s.SaveFile, name, view, dot, time.Time{}); err != nil {
 			return repl.Result{}, err
 		}
 		return repl.Result{
-			Text:   fmt.Sprintf("wrote the %s graph to %s\n", view, format.Escape(name, false)),
+			Text:   fmt.Sprintf("wrote the %s graph to %s\n", view, repl.OutputName(name)),
 			Note:   renderHint(name),
 			Fields: append(fields, repl.Field{"size", len(dot)}),
 		}, nil
@@ -156,11 +164,15 @@ func KeepCurrent(
 		return nil, message.Errorf(message.Unsupported,
 			"this shell cannot keep a graph up to date; use the shell that `dmalloc up` opens")
 	}
+	if userfile.IsStream(file) {
+		return nil, message.Errorf(message.InvalidArgument,
+			"cannot keep %s up to date, because a stream cannot be rewritten; name a regular file", message.Quote(file))
+	}
 	first, err := draw(ctx, view)
 	if err != nil {
 		return nil, err
 	}
-	live := &liveFile{name: file}
+	live := &liveFile{name: file, view: view}
 	if err := live.write(first); err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/dotgen"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/admin"
@@ -31,13 +32,15 @@ func (d *drawn) picture(what string) string {
 	return what + " " + strings.Repeat("+", int(d.now.Load()))
 }
 
-func (d *drawn) draw(_ context.Context, what string) (string, error) { return d.picture(what), nil }
+func (d *drawn) draw(_ context.Context, what string) (string, error) {
+	return dotgen.Signature + d.picture(what), nil
+}
 
 func (d *drawn) watch(ctx context.Context, what string, show func(string) error) error {
 	for {
 		select {
 		case <-d.news:
-			err := show(d.picture(what))
+			err := show(dotgen.Signature + d.picture(what))
 			d.shown <- err
 			if err != nil {
 				return err
@@ -55,13 +58,14 @@ func (d *drawn) change() error {
 	return <-d.shown
 }
 
+// content returns the picture in a file.
 func content(t *testing.T, file string) string {
 	t.Helper()
 	b, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(b)
+	return strings.TrimPrefix(string(b), dotgen.Signature)
 }
 
 // The file has each picture as it comes, and at the end what the last commands did.
@@ -243,5 +247,27 @@ func TestGraphFollowsSoMany(t *testing.T) {
 	}
 	if status := repl.Run(t.Context(), o); status != repl.ExitFailed || !strings.Contains(errs.String(), "already updating 16 files") {
 		t.Errorf("status %d: %s", status, errs.String())
+	}
+}
+
+// A file that the user has put in place of a followed graph is not replaced either.
+func TestKeepCurrentReplacesOnlyGraphs(t *testing.T) {
+	const topology = "graph ring { 0 -- 1 -- 2 -- 0; }\n"
+	d, file := newDrawn(), filepath.Join(t.TempDir(), "ring.dot")
+	stop, err := admin.KeepCurrent(t.Context(), d.draw, d.watch, file, "cluster", func(error) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stub.WriteFiles(t, map[string]string{file: topology})
+	if err := d.change(); err == nil || !strings.Contains(err.Error(), "dmalloc did not draw it") {
+		t.Errorf("an update returned %v, want a refusal", err)
+	}
+	stop()
+
+	if _, err := admin.KeepCurrent(t.Context(), d.draw, d.watch, file, "cluster", nil); err == nil {
+		t.Error("a second graph follows into the file")
+	}
+	if got := content(t, file); got != topology {
+		t.Errorf("the file has %q", got)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/dotgen"
 	"dmalloc/repl/internal/userfile"
 )
 
@@ -22,6 +21,7 @@ const stampInterval = 2200 * time.Millisecond
 // that was just starting, which reads the file first and its time later, and so misses a write between the two.
 type liveFile struct {
 	name string
+	view string // the kind of graph
 
 	mu       sync.Mutex
 	dot      string      // the contents
@@ -41,7 +41,7 @@ func (f *liveFile) write(dot string) error {
 	if idle && time.Since(f.stamp) >= stampInterval {
 		f.stamp = time.Now()
 	}
-	if err := writeGraph(f.name, dot, f.stamp); err != nil {
+	if err := writeGraph(userfile.Save, f.name, f.view, dot, f.stamp); err != nil {
 		return err
 	}
 	f.dot = dot
@@ -63,26 +63,5 @@ func (f *liveFile) flush() {
 	f.announce.Stop()
 	f.announce = nil
 	f.stamp = time.Now()
-	setModified(f.name, f.stamp)
-}
-
-// writeGraph replaces a file with a graph. The file has the given modification time from the moment it appears, or the current
-// time if that is zero. If the graph is marked as confidential, only the file's owner may read it.
-func writeGraph(name, dot string, modified time.Time) error {
-	mode := os.FileMode(0o666)
-	if dotgen.IsConfidential(dot) {
-		mode = userfile.PrivateMode
-	}
-	return userfile.ReplaceWithMode(name, mode, func(f *os.File) error {
-		if _, err := f.WriteString(dot); err != nil {
-			return userfile.Error("write", name, err)
-		}
-		setModified(f.Name(), modified)
-		return nil
-	})
-}
-
-// setModified sets a file's modification time. Some file systems refuse that, which is no reason to stop writing the graph.
-func setModified(name string, modified time.Time) {
-	_ = os.Chtimes(name, time.Time{}, modified)
+	_ = os.Chtimes(f.name, time.Time{}, f.stamp) // some file systems refuse, which is no reason to stop writing the graph
 }

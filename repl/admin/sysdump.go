@@ -42,7 +42,7 @@ func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	var sum sysdump.Summary
-	err := userfile.ReplacePrivate(name, func(w io.Writer) (err error) {
+	err := s.SaveFile(name, userfile.Archive(), func(w io.Writer) (err error) {
 		sum, err = sysdump.Write(c.Ctx, heap(s), w, o)
 		return err
 	})
@@ -64,7 +64,7 @@ func sysdumpResult(name string, sum sysdump.Summary) repl.Result {
 			{"problems", format.NonNil(sum.Problems)},
 		},
 		Text: fmt.Sprintf("%s from %s in %s\n",
-			plural.Count(sum.Files, "file"), plural.Count(sum.Nodes, "node"), format.Escape(name, false)),
+			plural.Count(sum.Files, "file"), plural.Count(sum.Nodes, "node"), repl.OutputName(name)),
 	}
 	switch {
 	case sum.Nodes == 0:

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"math"
 	"regexp"
 	"slices"
@@ -443,15 +442,11 @@ func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			}
 		}
 
-		err = userfile.Replace(file, func(w io.Writer) error {
-			_, err := w.Write(documentFile(d))
-			return err
-		})
-		if err != nil {
+		if err := s.SaveFile(file, userfile.Options{}, userfile.Bytes(documentFile(d))); err != nil {
 			return repl.Result{}, err
 		}
 		return repl.Result{
-			Text:   fmt.Sprintf("saved %s to %s\n", format.Escape(name, false), format.Escape(file, false)),
+			Text:   fmt.Sprintf("saved %s to %s\n", format.Escape(name, false), repl.OutputName(file)),
 			Fields: append(fields, repl.Field{"file", file}),
 		}, nil
 	}

@@ -22,7 +22,6 @@ func Feature() repl.Feature {
 		Files: map[string]repl.FileUse{
 			"doc load":   repl.FileSafe,
 			"doc tool":   repl.FileSafe,
-			"doc export": repl.FileStdout,
 			"doc import": repl.FileStdin,
 		},
 		Close: unwatchAll,

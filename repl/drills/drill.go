@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -311,12 +309,14 @@ func parseDrill(c *repl.Call) (drillRequest, error) {
 	return q, nil
 }
 
-// prepareFiles reads the script of --replay, and checks that the directories of the other files exist.
+// prepareFiles reads the script of --replay, and checks that the other files can be written.
 func (q *drillRequest) prepareFiles() error {
 	for _, name := range []string{q.script, q.html} {
-		_, err := os.Stat(filepath.Dir(name))
-		if err != nil && name != "" { // "": the option was not given
-			return userfile.Error("write", name, err)
+		if name == "" { // the option was not given
+			continue
+		}
+		if err := userfile.Check(name); err != nil {
+			return err
 		}
 	}
 
@@ -380,7 +380,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	announce(c.Ctx, s, fmt.Sprintf("drill: %s after %d operations", res.Verdict, res.Operations))
-	return drillResult(&q, res, s.Console.Width())
+	return drillResult(s, &q, res)
 }
 
 // drillCluster returns the operations through which a drill uses the shell's cluster.
@@ -532,7 +532,8 @@ func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
 }
 
 // drillResult formats the outcome of a drill, and saves the requested files.
-func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, error) {
+func drillResult(s *repl.Shell, q *drillRequest, res *drill.Result) (repl.Result, error) {
+	width := s.Console.Width()
 	r := repl.Result{
 		Columns: []string{"verdict", "seed", "operations", "unknown", "faults", "longest_unavailable_ms"},
 		Fields: []repl.Field{
@@ -599,7 +600,7 @@ func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, er
 		r.Fields = append(r.Fields, repl.Field{"example", lines})
 	}
 
-	if err := saveDrill(q, res, &r); err != nil {
+	if err := saveDrill(s, q, res, &r); err != nil {
 		return r, fmt.Errorf("%w; the verdict for seed %d was %s", err, res.Seed, res.Verdict)
 	}
 	if !res.OK() {
@@ -609,13 +610,14 @@ func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, er
 }
 
 // saveDrill writes the script and the visualization to their files. Without --script, it prints the script.
-func saveDrill(q *drillRequest, res *drill.Result, r *repl.Result) error {
+func saveDrill(s *repl.Shell, q *drillRequest, res *drill.Result, r *repl.Result) error {
+	public := userfile.Options{Access: userfile.Public} // a drill records only its own data
 	if q.script != "" {
-		if err := userfile.Write(q.script, []byte(res.Script())); err != nil {
+		if err := s.SaveFile(q.script, public, userfile.Bytes([]byte(res.Script()))); err != nil {
 			return err
 		}
 		r.Fields = append(r.Fields, repl.Field{"script", q.script})
-		r.Text += "saved the fault script to " + format.Escape(q.script, false) + "\n"
+		r.Text += "saved the fault script to " + repl.OutputName(q.script) + "\n"
 	} else {
 		lines := strings.Split(strings.TrimSuffix(res.Script(), "\n"), "\n")
 		r.Fields = append(r.Fields, repl.Field{"lines", lines})
@@ -629,10 +631,10 @@ func saveDrill(q *drillRequest, res *drill.Result, r *repl.Result) error {
 	if err := res.WriteHTML(&page); err != nil {
 		return fmt.Errorf("render the visualization: %w", err)
 	}
-	if err := userfile.Write(q.html, []byte(page.String())); err != nil {
+	if err := s.SaveFile(q.html, public, userfile.Bytes([]byte(page.String()))); err != nil {
 		return err
 	}
 	r.Fields = append(r.Fields, repl.Field{"html", q.html})
-	r.Text += "saved the visualization to " + format.Escape(q.html, false) + "\n"
+	r.Text += "saved the visualization to " + repl.OutputName(q.html) + "\n"
 	return nil
 }

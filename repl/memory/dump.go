@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 
 	"dmalloc/client"
@@ -93,12 +92,12 @@ func dumpToFile(s *repl.Shell, c *repl.Call, x dumped) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	write := func(f *os.File) error { return dumpText(s, c, f, 0, x) }
-	if err := userfile.ReplaceWithMode(name, 0o666, write); err != nil {
+	write := func(w io.Writer) error { return dumpText(s, c, w, 0, x) }
+	if err := s.SaveFile(name, userfile.Options{}, write); err != nil {
 		return repl.Result{}, err
 	}
 	return repl.Result{
-		Text:   fmt.Sprintf("dumped %s at %s into %s\n", message.SizeText(x.Size), x.Address, format.Escape(name, false)),
+		Text:   fmt.Sprintf("dumped %s at %s into %s\n", message.SizeText(x.Size), x.Address, repl.OutputName(name)),
 		Fields: []repl.Field{{"address", x.Address}, {"size", x.Size}, {"file", name}},
 	}, nil
 }

@@ -56,7 +56,7 @@ func readVerb() repl.Verb {
 			"print SIZE bytes, as text or as a hex dump",
 			"read into a file (default: to the end)",
 		},
-		More:     "Text is printed as it is. Binary data, and any read of more than 4 MiB, is printed as a hex dump. Without SIZE, the read continues to the end of the allocation, and text is printed without the zero bytes that follow it. An existing file is replaced only after all the data has been read.",
+		More:     "Text is printed as it is. Binary data, and any read of more than 4 MiB, is printed as a hex dump. Without SIZE, the read continues to the end of the allocation, and text is printed without the zero bytes that follow it. An existing file is replaced only after all the data has been read. The FILE - sends the bytes to standard output.",
 		Brief:    "Text is printed as it is, and binary data as a hex dump. Without SIZE, the read continues to the end of the allocation. An existing file is replaced only after all the data has been read.",
 		Examples: []string{"r 0x500000001000 5", "r _", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"},
 	}
@@ -200,7 +200,12 @@ func copyIn(s *repl.Shell, c *repl.Call, f *os.File, a message.Addr, size uint64
 }
 
 // copyOut copies size bytes of the heap into a file.
-func copyOut(s *repl.Shell, c *repl.Call, a message.Addr, f *os.File, name string, size uint64) error {
+func copyOut(s *repl.Shell, c *repl.Call, a message.Addr, w io.Writer, size uint64) error {
+	f, ok := w.(io.WriterAt)
+	if !ok { // a stream needs the parts in order
+		return readParts(s, c, a, size, writeTo(w))
+	}
+
 	moved := progressCounter(c, size)
 	return inParallel(size, func(at uint64, p []byte) error {
 		ctx, cancel := c.TransferContext(size)
@@ -209,7 +214,7 @@ func copyOut(s *repl.Shell, c *repl.Call, a message.Addr, f *os.File, name strin
 			return err
 		}
 		if _, err := f.WriteAt(p, int64(at)); err != nil {
-			return userfile.Error("write", name, err)
+			return err
 		}
 		moved(len(p))
 		return nil
@@ -372,14 +377,12 @@ func readFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error) 
 		return repl.Result{}, fmt.Errorf("%w; the file was not changed", err)
 	}
 
-	err = userfile.ReplaceWithMode(name, 0o666, func(f *os.File) error {
-		return copyOut(s, c, a, f, name, size)
-	})
+	err = s.SaveFile(name, userfile.Options{}, func(w io.Writer) error { return copyOut(s, c, a, w, size) })
 	if err != nil {
 		return repl.Result{}, err
 	}
 	return repl.Result{
-		Text:   fmt.Sprintf("read %s into %s\n", message.SizeText(size), format.Escape(name, false)),
+		Text:   fmt.Sprintf("read %s into %s\n", message.SizeText(size), repl.OutputName(name)),
 		Fields: []repl.Field{{"address", a}, {"size", size}, {"file", name}},
 	}, nil
 }

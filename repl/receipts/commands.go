@@ -7,7 +7,6 @@ import (
 	"dmalloc/client"
 	"dmalloc/message"
 	"dmalloc/repl"
-	"dmalloc/repl/internal/format"
 	"dmalloc/repl/internal/userfile"
 )
 
@@ -57,6 +56,10 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, message.Errorf(message.Missing,
 			"no change in this session has a receipt; run `set receipts on` before making the change")
 	}
+	if len(s.Receipts) > 1 && len(c.Args) > 0 && userfile.IsStream(c.Args[0].Text) {
+		return repl.Result{}, message.Errorf(message.InvalidArgument,
+			"the last change has %d receipts, and each needs a file of its own; name a regular file", len(s.Receipts))
+	}
 
 	type proof struct {
 		client.Receipt
@@ -80,7 +83,7 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			if i > 0 {
 				p.Name = fmt.Sprintf("%s.%d", p.Name, i+1)
 			}
-			if err := userfile.WriteSynced(p.Name, x.File); err != nil {
+			if err := s.SaveFile(p.Name, userfile.Options{Sync: true}, userfile.Bytes(x.File)); err != nil {
 				return repl.Result{}, err
 			}
 		}
@@ -116,11 +119,11 @@ func publicKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 	}
 
-	if err := userfile.WriteSynced(name, keys); err != nil {
+	if err := s.SaveFile(name, userfile.Options{Access: userfile.Public, Sync: true}, userfile.Bytes(keys)); err != nil {
 		return repl.Result{}, err
 	}
 	return repl.Result{
-		Text:   "wrote the keys to " + format.Escape(name, false) + "; keep a copy where the cluster's operators cannot modify it\n",
+		Text:   "wrote the keys to " + repl.OutputName(name) + "; keep a copy where the cluster's operators cannot modify it\n",
 		Fields: []repl.Field{{repl.KeysVerb, string(keys)}, {"name", name}},
 	}, nil
 }

@@ -122,12 +122,12 @@ func readRegister(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if name == "" {
 		return showRegister(s, number, x, repl.Field{"rounds", x.Rounds})
 	}
-	if err := userfile.Write(name, x.Value); err != nil {
+	if err := s.SaveFile(name, userfile.Options{}, userfile.Bytes(x.Value)); err != nil {
 		return repl.Result{}, err
 	}
 	return repl.Result{
 		Text: fmt.Sprintf("read %s of register %d into %s\n",
-			message.SizeText(uint64(len(x.Value))), number, format.Escape(name, false)),
+			message.SizeText(uint64(len(x.Value))), number, repl.OutputName(name)),
 		Fields: []repl.Field{
 			{"addr", number},
 			{"size", len(x.Value)},

@@ -66,7 +66,7 @@ func evidence(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var file bytes.Buffer
 	err = json.Indent(&file, all[at].Evidence, "", "  ")
 	if err == nil {
-		err = userfile.Write(name, append(file.Bytes(), '\n'))
+		err = s.SaveFile(name, userfile.Options{}, userfile.Bytes(append(file.Bytes(), '\n')))
 	}
 	if err != nil {
 		return repl.Result{}, err

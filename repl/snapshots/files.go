@@ -45,18 +45,17 @@ func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	name := c.Args[2].Text
 	say := func(text string) { c.Progress.Set("%s written", text) }
-	if name == repl.Stdio && !c.Args[2].Quoted { // - means standard output, and "-" a file of that name
-		return pipeSnapshot(s, c, x.ID, since, say)
-	}
-
 	var f client.SnapFile
-	// The file has all of the cluster's data, so only its owner may read it. It is replaced atomically.
-	err = userfile.ReplacePrivate(name, func(file io.Writer) (err error) {
+	err = s.SaveFile(name, userfile.Archive(), func(file io.Writer) (err error) {
 		f, err = heap(s).SaveSnapshot(c.Ctx, file, x.ID, since, say)
 		return err
 	})
 	if err != nil {
 		return repl.Result{}, err
+	}
+	if userfile.IsStdout(name) {
+		s.Console.Say("", fmt.Sprintf("saved %s: %s\n%s", shortID(f.ID), message.RoughSize(f.Bytes), SnapshotExcludes(f.Registers)))
+		return repl.Result{Printed: true, PrintedJSON: true}, nil // the shell prints nothing more, in any format
 	}
 
 	r := repl.Result{
@@ -72,28 +71,6 @@ func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Fields = append(r.Fields, repl.Field{"excludes", excluded(x.Registers)})
 	}
 	return r, nil
-}
-
-// pipeSnapshot writes a snapshot to standard output, and nothing else. Its report goes to standard error (Console.Say).
-func pipeSnapshot(s *repl.Shell, c *repl.Call, id, since string, say func(string)) (repl.Result, error) {
-	if err := repl.CheckSnapshotOutput(s.Options.Out, s.Options.Err); err != nil { // refuses a terminal, for example
-		return repl.Result{}, err
-	}
-	out, err := s.Console.Binary()
-	if err != nil {
-		return repl.Result{}, err
-	}
-
-	f, err := heap(s).SaveSnapshot(c.Ctx, out, id, since, say)
-	s.Console.Flush()
-	if err == nil {
-		err = s.Console.Err()
-	}
-	if err != nil {
-		return repl.Result{}, err
-	}
-	s.Console.Say("", fmt.Sprintf("saved %s: %s\n%s", shortID(f.ID), message.RoughSize(f.Bytes), SnapshotExcludes(f.Registers)))
-	return repl.Result{Printed: true, PrintedJSON: true}, nil // the shell prints nothing more, in any format
 }
 
 // loadSnapshot is `snap load FILE`.

@@ -276,7 +276,7 @@ func saveKey(s *repl.Shell, c *repl.Call, name, key string) (repl.Result, error)
 	}
 
 	var row client.TableRow
-	err = userfile.Replace(file, func(w io.Writer) error {
+	err = s.SaveFile(file, userfile.Options{}, func(w io.Writer) error {
 		row, err = s.Heap.TableSave(c.Ctx, name, key, w)
 		return err
 	})
@@ -284,7 +284,7 @@ func saveKey(s *repl.Shell, c *repl.Call, name, key string) (repl.Result, error)
 		return repl.Result{}, err
 	}
 	return repl.Result{
-		Text:   fmt.Sprintf("read %s/%s into %s\n", name, format.Escape(key, false), format.Escape(file, false)),
+		Text:   fmt.Sprintf("read %s/%s into %s\n", name, format.Escape(key, false), repl.OutputName(file)),
 		Note:   expiresIn("", row),
 		Fields: append(rowFields(name, row), repl.Field{"file", file}),
 	}, nil

@@ -40,7 +40,7 @@ func Feature() repl.Feature {
 		Verbs:      []repl.Verb{kvVerb()},
 		Groups:     map[string][]string{"key-value tables": {"kv table put get ls rm"}},
 		Complete:   map[string]func(repl.Completion) []string{"TABLE": repl.OfferFromDirectory(tableNames)},
-		Files:      map[string]repl.FileUse{"kv put": repl.FileSafe, "kv export": repl.FileStdout, "kv import": repl.FileStdin},
+		Files:      map[string]repl.FileUse{"kv put": repl.FileSafe, "kv import": repl.FileStdin},
 		Close:      func(s *repl.Shell) { stopKeyWatches(s, "") }, // "": on all tables
 		OptionSets: map[string][]string{"CSV": format.Map(csvOptions, func(o csvOption) string { return o.form })},
 		Values: map[string]string{

@@ -69,10 +69,7 @@ func Load(file string) (*History, error) {
 // rewrite replaces the file with the retained lines.
 func (p *History) rewrite() error {
 	text := strings.Join(p.Lines, "\n") + "\n"
-	return userfile.ReplaceWithMode(p.file, 0o600, func(f *os.File) error {
-		_, err := f.WriteString(text)
-		return err
-	})
+	return userfile.Save(p.file, userfile.Options{Access: userfile.Secret}, userfile.Bytes([]byte(text)))
 }
 
 // Add appends a line, and reports whether it did. It skips a line that is empty, repeats the previous one, is too long, or could not

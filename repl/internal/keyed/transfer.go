@@ -112,18 +112,12 @@ func ExportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		e, err = heap(s).ExportTable(ctx, name, w, o)
 		return err
 	}
-	piped := file == repl.Stdio && !c.Args[2].Quoted // - means standard output, and "-" a file of that name
-	if piped {
-		err = s.WriteOutput(write)
-	} else {
-		err = userfile.ReplaceSynced(file, write)
-	}
-	if err != nil {
+	if err := s.SaveFile(file, userfile.Options{Sync: true}, write); err != nil {
 		return repl.Result{}, transferError(c, err)
 	}
 
 	done := fmt.Sprintf("exported %s from %s", plural.Count(e.Keys, row), name)
-	if piped {
+	if userfile.IsStdout(file) {
 		s.Console.Say("", done)
 		return repl.Result{Printed: true, PrintedJSON: true}, nil // standard output has the file, so the shell must print nothing more
 	}

@@ -17,6 +17,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/control"
+	"dmalloc/dotgen"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/snapshots/image"
 	core "dmalloc/internal/core/snapshots/past"
@@ -276,7 +277,7 @@ func (t *Transaction) Over() bool { return t.over }
 
 // Draw is a repl.Grapher that returns an empty graph.
 func Draw(_ context.Context, view string) (string, error) {
-	return "digraph " + view + " {\n}\n", nil
+	return dotgen.Signature + view + "\ndigraph " + view + " {\n}\n", nil
 }
 
 // WriteFiles creates files with the given contents.

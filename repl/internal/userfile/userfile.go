@@ -5,20 +5,17 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 
-	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
-
-// PrivateMode is the mode of a file that other Unix users must not read.
-const PrivateMode = 0o600
 
 // Error returns the error for a failed operation on a file. doing is a verb, such as "read". The path in err is dropped, because
 // it may be that of a temporary file.
 func Error(doing, name string, err error) error {
 	if p, ok := errors.AsType[*os.PathError](err); ok {
 		err = p.Err
+	} else if l, ok := errors.AsType[*os.LinkError](err); ok {
+		err = l.Err
 	}
 	return message.Errorf(message.InvalidArgument, "cannot %s %s: %v", doing, message.Quote(name), err)
 }
@@ -83,121 +80,10 @@ func checkRegular(doing, name string, info os.FileInfo) error {
 	return nil
 }
 
-// ReplaceWithMode replaces a file atomically (REPL5), by writing a temporary file in the same directory and renaming it. It follows
-// symbolic links. mode applies to a new file. An existing file keeps its permissions, unless mode is PrivateMode.
-func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) error {
-	keepMode := false
-	if info, err := os.Stat(name); err == nil {
-		if err := checkRegular("write", name, info); err != nil {
-			return err
-		}
-		if real, err := filepath.EvalSymlinks(name); err == nil {
-			name = real
-		}
-		keepMode = mode != PrivateMode
-		if keepMode {
-			mode = info.Mode().Perm()
-		}
-	}
-
-	f, err := createBeside(name, mode)
-	if err != nil {
-		return Error("write", name, err)
-	}
-
-	var writeErr error                                             // already worded for the user
-	options := atomicfile.Options{Remove: os.Remove, NoSync: true} // a caller that needs durability syncs the file in write
-	err = atomicfile.Replace(name, f.Name(), f, options, func(io.Writer) error {
-		if keepMode { // undo the umask
-			if err := f.Chmod(mode); err != nil {
-				return err
-			}
-		}
-		writeErr = write(f)
-		return writeErr
-	})
-	if err != nil && writeErr == nil {
-		return Error("write", name, err)
-	}
-	return err
-}
-
-// Write replaces a file atomically with data.
-func Write(name string, data []byte) error {
-	return ReplaceWithMode(name, 0o666, func(f *os.File) error {
-		if _, err := f.Write(data); err != nil {
-			return Error("write", name, err)
-		}
-		return nil
-	})
-}
-
-// Replace replaces a file atomically with what write produces.
-func Replace(name string, write func(io.Writer) error) error {
-	return ReplaceWithMode(name, 0o666, func(f *os.File) error { return write(f) })
-}
-
-// ReplacePrivate is Replace for backups and diagnostic archives. Only the owner can read the file, whatever the mode of the file
-// that it replaces, and it is synced before the rename.
-func ReplacePrivate(name string, write func(io.Writer) error) error {
-	return ReplaceWithMode(name, PrivateMode, func(f *os.File) error {
-		if err := write(f); err != nil {
-			return err
-		}
-		if err := f.Sync(); err != nil {
-			return Error("write", name, err)
-		}
-		return nil
-	})
-}
-
-// createBeside creates a hidden temporary file in the directory of name. The umask applies to mode. The temporary name includes at
-// most 100 characters of the original one, to leave space for its suffix.
-func createBeside(name string, mode os.FileMode) (*os.File, error) {
-	const maxRetries = 100
-	for i := 0; ; i++ {
-		base := fmt.Sprintf(".%.100s.%d-%d.tmp", filepath.Base(name), os.Getpid(), i)
-		beside := filepath.Join(filepath.Dir(name), base)
-		f, err := os.OpenFile(beside, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-		if !errors.Is(err, os.ErrExist) || i == maxRetries {
-			return f, err
-		}
-	}
-}
-
-// ReplaceSynced is Replace, and syncs the file before the rename.
-func ReplaceSynced(name string, write func(io.Writer) error) error {
-	return ReplaceWithMode(name, 0o666, func(f *os.File) error {
-		err := write(f)
-		if err == nil {
-			err = f.Sync()
-		}
-
-		// An error about the temporary file is reported under the name that the user gave.
-		if pathErr, ok := errors.AsType[*os.PathError](err); ok && pathErr.Path == f.Name() {
-			return Error("write", name, err)
-		}
-		return err
-	})
-}
-
 // InFile adds the name of a file to an error about its contents. The parser has already added line and column.
 func InFile(name string, err error) error {
 	if message.CodeOf(err) != message.InvalidArgument {
 		return err
 	}
 	return fmt.Errorf("%s: %w", name, err)
-}
-
-// WriteSynced is Write, and syncs the file before the rename.
-func WriteSynced(name string, text []byte) error {
-	return ReplaceWithMode(name, 0o666, func(file *os.File) error {
-		if _, err := file.Write(text); err != nil {
-			return Error("write", name, err)
-		}
-		if err := file.Sync(); err != nil {
-			return Error("write", name, err)
-		}
-		return nil
-	})
 }

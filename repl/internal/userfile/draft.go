@@ -1,0 +1,85 @@
+package userfile
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+)
+
+// draft is a file that is being written, and that disappears unless it is published (USERFILE1).
+//
+// Where the system allows, it has no name, so that the kernel frees it however the process ends. Elsewhere, as on macOS and NFS,
+// it is a hidden file, and a child process removes it when this process ends.
+type draft struct {
+	file    *os.File
+	path    string // leads to the file while it is open
+	unnamed bool
+	remove  func() // removes a hidden file that has not been published; nil if the draft is unnamed
+}
+
+// newDraft creates a draft in the directory of path. The umask applies to mode.
+func newDraft(path string, mode os.FileMode) (*draft, error) {
+	if d, ok := newUnnamedDraft(filepath.Dir(path), mode); ok {
+		return d, nil
+	}
+	return newHiddenDraft(path, mode)
+}
+
+func newHiddenDraft(path string, mode os.FileMode) (*draft, error) {
+	hidden := hiddenName(path)
+	remove := removeAtExit(hidden)
+	f, err := os.OpenFile(hidden, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		remove()
+		return nil, err
+	}
+	return &draft{file: f, path: hidden, remove: remove}, nil
+}
+
+// hiddenName returns an unused name beside path. It includes at most 50 characters of the original, to leave space for its suffix.
+func hiddenName(path string) string {
+	return filepath.Join(filepath.Dir(path), fmt.Sprintf(".%.50s.%s.tmp", filepath.Base(path), rand.Text()))
+}
+
+// removeAtExit has path removed when this process ends, even by SIGKILL. The returned function removes it at once instead.
+func removeAtExit(path string) (remove func()) {
+	// The child's `read` returns when the pipe closes. It reads a line only if this process has removed the file itself.
+	child := exec.Command("/bin/sh", "-c", `read -r line || exec rm -f -- "$0"`, path)
+	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C and a hangup must not reach it
+	pipe, err := child.StdinPipe()
+	if err == nil {
+		err = child.Start()
+	}
+	started := err == nil // a system without /bin/sh can still write the file
+
+	return func() {
+		_ = os.Remove(path) // it does not exist if it has been published
+		if started {
+			_, _ = fmt.Fprintln(pipe)
+			_ = pipe.Close()
+			_ = child.Wait()
+		}
+	}
+}
+
+// publish gives the draft the name path, in place of any file that has it.
+func (d *draft) publish(path string) error {
+	if d.unnamed {
+		return d.link(path)
+	}
+	if err := d.file.Close(); err != nil { // NFS reports failed writes only now
+		return err
+	}
+	return os.Rename(d.path, path)
+}
+
+// close releases the draft, and discards it unless it has been published.
+func (d *draft) close() {
+	_ = d.file.Close()
+	if !d.unnamed {
+		d.remove()
+	}
+}
