@@ -56,7 +56,7 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	x := dumped{Allocation: found}
-	s.SetLastAddress(x.Address)
+	s.SetLast(x.HandleOrAddress())
 
 	if len(c.Args) > 1 {
 		return dumpToFile(s, c, x)
@@ -114,7 +114,7 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	err := eachDumped(s, c, func(x dumped) error {
 		n++
-		s.SetListedAddress(x.Address)
+		s.SetListed(x.HandleOrAddress())
 		switch s.Output {
 		case "json":
 			return dumpArrayElement(s, c, sp, x, n == 1)
