@@ -540,7 +540,13 @@ func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			next = ns + "/"
 			break
 		}
-		rows, nextID, err := s.Heap.Documents(ctx, ns, from, min(limit-len(all), client.MaxTableList))
+		pages := keyed.Pages[client.DocumentRow]{
+			Read: func(ctx context.Context, from string, limit int) ([]client.DocumentRow, string, error) {
+				return s.Heap.Documents(ctx, ns, from, limit)
+			},
+			Bytes: func(x client.DocumentRow) int { return len(x.ID) },
+		}
+		rows, nextID, err := pages.Collect(c, from, limit-len(all))
 		if err != nil {
 			return repl.Result{}, err
 		}
@@ -555,6 +561,7 @@ func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	r.Fields = []repl.Field{{"documents", format.NonNil(all)}, {"next", next}}
+	r.Failure = keyed.StoppedShort(len(all), limit, next)
 	if next != "" {
 		ns, id, _ := strings.Cut(next, "/")
 		r.Note = strings.TrimSpace("for more, run: doc ls " + ns + " " + quotedID(id))
