@@ -15,9 +15,9 @@ import (
 // Many commands that print a result write it to a file if one more word follows. This file keeps a word that was meant as something
 // else from creating a file, and a typo from destroying a backup.
 
-// confirmOverwrite asks a user at a terminal before a command replaces a snapshot file with something else.
+// confirmOverwrite asks for consent before a command replaces a snapshot file with something else.
 func (s *Shell) confirmOverwrite(cmd Command) error {
-	if s.Ask == nil || fileUses[cmd.FullName()]&FileSafe != 0 {
+	if !s.Asks(&Call{Command: cmd}) || fileUses[cmd.FullName()]&FileSafe != 0 {
 		return nil
 	}
 	for _, name := range cmd.files {

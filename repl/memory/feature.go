@@ -72,7 +72,7 @@ func (b inTransaction) CompareAndSwap(
 	return current, swapped, err
 }
 
-// MallocWith is not a pending change: a transaction allocates at once, and frees the memory again if it does not commit.
+// MallocWith is not reported as a pending change, because its result is the address, which scripts read.
 func (b inTransaction) MallocWith(
 	ctx context.Context, size uint64, o client.MallocOptions,
 ) (x message.Allocation, err error) {
