@@ -124,9 +124,3 @@ func (c *Command) usesLastAddress() bool {
 	}
 	return false
 }
-
-// SetLastAddress is SetLast for a bare address.
-func (s *Shell) SetLastAddress(a message.Addr) { s.SetLast(message.Handle{Address: a}) }
-
-// SetListedAddress is SetListed for a bare address.
-func (s *Shell) SetListedAddress(a message.Addr) { s.SetListed(message.Handle{Address: a}) }

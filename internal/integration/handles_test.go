@@ -136,10 +136,10 @@ func TestHandlesAcrossARestore(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h, ctx := testcluster.New(t, 1).Dial(0).Heap, t.Context()
 		kept := ok(h.Malloc(ctx, 64))(t)
-		ok(h.Snap(ctx, ""))(t)
+		snapshot := ok(h.Snap(ctx, ""))(t)
 		check(t, h.Free(ctx, kept.Address))
 		later := ok(h.Malloc(ctx, 64))(t)
-		ok(h.Restore(ctx, message.LastSnapshot))(t)
+		ok(h.Restore(ctx, snapshot.ID))(t)
 		wantStale(t, h, later.Handle, kept)
 	})
 }
