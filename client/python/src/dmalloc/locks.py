@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
-from . import _basis, _clock, _fork, _wire, transactions
+from . import _asyncio, _basis, _clock, _fork, _wire, transactions
 from ._interrupts import Flag, Task, after_with, guarded_exit, is_interrupt, pass_interrupt, suppress
 from ._transport import Key, Repeat, Transport, backoff, is_outage
 from .errors import Closed, Error, Fenced, InvalidArgument, LockLost, OutcomeUnknown, Taken, TooOld, Unavailable
@@ -61,10 +61,10 @@ class _Hold:
 
 
 class Lock:
-    """A cluster-wide lock, acquired by `with` or `acquire`. A thread renews it until it is released or lost.
+    """A cluster-wide lock, acquired by `with`, `async with` or `acquire`.
 
-    It is not reentrant. One object stands for one holder, so threads that compete each need their own. The child of a
-    fork does not hold its parent's locks.
+    A thread renews it until it is released or lost. It is not reentrant. One object stands for one holder, so threads
+    and tasks that compete each need their own. The child of a fork does not hold its parent's locks.
     """
 
     def __init__(
@@ -143,30 +143,38 @@ class Lock:
         self._transport.refuse_in_transaction("acquiring a lock")
         hold, block = _Hold(self._keep), True
         try:
-            self._holds.append(hold)
-            if self._holds[0] is not hold:
-                self._end(hold)
-                raise InvalidArgument(
-                    f"this Lock for {self.name!r} is in use; release it, or call heap.lock for another"
-                )
-            self._exit_missed = False
+            self._claim(hold)
             hold.scope = after_with(self, functools.partial(self._on_missed_exit, hold))
             hold.keeper.start()
-            # The grace lets the last answer arrive, even if one node hangs.
-            limit = self._wait + self._transport.attempt_timeout + 1 if self._wait else math.inf
-            if not hold.decided.wait(limit, unless=cancel):
+            if not hold.decided.wait(self._patience(), unless=cancel):
                 if cancel is not None and cancel.is_set():
                     raise Closed(f"the wait for lock {self.name!r} was canceled")
                 block = False  # the release would wait for the same outage
                 raise self._unavailable(hold)
-            if hold.failure is not None:
-                raise hold.failure
-            self._registry.add(self)
-            return self
+            return self._accept(hold)
         except BaseException:
             if hold.failure is None:  # otherwise the keeper cleans up
                 self._abandon(hold, block)
             raise
+
+    def _claim(self, hold: _Hold) -> None:
+        """Make the hold the current one."""
+        self._holds.append(hold)
+        if self._holds[0] is not hold:
+            self._end(hold)
+            raise InvalidArgument(f"this Lock for {self.name!r} is in use; release it, or call heap.lock for another")
+        self._exit_missed = False
+
+    def _patience(self) -> float:
+        """Return how long to wait for the keeper's decision. It lets the last answer arrive, even if one node hangs."""
+        return self._wait + self._transport.attempt_timeout + 1 if self._wait else math.inf
+
+    def _accept(self, hold: _Hold) -> Lock:
+        """Return the lock that the keeper has acquired, or raise its failure."""
+        if hold.failure is not None:
+            raise hold.failure
+        self._registry.add(self)
+        return self
 
     def _unavailable(self, hold: _Hold) -> Unavailable:
         reason = str(hold.outage or "no node responded in time").partition("; ")[0]  # the rest is about one attempt
@@ -270,8 +278,8 @@ class Lock:
         self._exit_missed = True
         self._abandon(hold)
 
-    def _abandon(self, hold: _Hold, block: bool = True) -> None:
-        """Give up after an interrupt or an outage, whatever state it has left."""
+    def _abandon(self, hold: _Hold, block: bool = True) -> Task:
+        """Give up after an interrupt or an outage, whatever state it has left. Return the task that cleans up."""
         self._end(hold)
 
         def undo() -> None:
@@ -283,6 +291,7 @@ class Lock:
         with suppress(RuntimeError):  # the interpreter is shutting down
             task.start()
             task.done.wait(_GRACE if block and not sys.is_finalizing() else 0)
+        return task
 
     def _undo(self, hold: _Hold) -> None:
         """Release the lock if the acquisition has won it, even if the response did not arrive. Try only once."""
@@ -307,9 +316,11 @@ class Lock:
     def release(self) -> None:
         """Release the lock if it was acquired. Raise LockLost if it was lost in the meantime."""
         self._transport.refuse_in_transaction("releasing a lock")
-        hold, caller = self._acquired(), object()
-        if hold is None:
-            return
+        if hold := self._acquired():
+            self._release_once(hold)
+
+    def _release_once(self, hold: _Hold) -> None:
+        caller = object()
         try:
             if hold.releaser.setdefault("caller", caller) is caller:
                 self._release(hold)
@@ -367,3 +378,35 @@ class Lock:
         else:
             with suppress(Error):  # it must not hide the caller's exception, and the lock expires anyway
                 self.release()
+
+    async def __aenter__(self) -> Lock:
+        """Like `acquire`. If the task is canceled, the request is withdrawn, and a lock that it has won is released."""
+        self._transport.refuse_in_transaction("acquiring a lock")
+        hold = _Hold(self._keep)
+        abandon = functools.partial(self._abandon, hold, block=False)
+        try:
+            self._claim(hold)
+            hold.keeper.start()
+            if not await _asyncio.wait(hold.decided, self._patience(), orphaned=abandon):
+                raise self._unavailable(hold)
+            return self._accept(hold)
+        except BaseException as error:
+            cleanup = abandon() if hold.failure is None else hold.keeper  # after a failure, the keeper cleans up
+            if not isinstance(error, Exception):  # a cancellation; after an outage, the cleanup would only wait too
+                await _asyncio.await_cleanup(error, cleanup, hold.keeper)
+            raise
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        hold = self._acquired()
+        if hold is None:
+            return
+        if error is not None and not isinstance(error, Exception):  # a cancellation must not wait for an outage to end
+            await _asyncio.await_cleanup(error, self._abandon(hold, block=False), hold.keeper)
+            return
+        try:
+            # If the task is canceled now, the renewals end at once, and the release continues.
+            release, end = functools.partial(self._release_once, hold), functools.partial(self._end, hold)
+            await _asyncio.run("dmalloc-lock", release, stop=end)
+        except Error:
+            if error is None:  # otherwise it would hide the caller's exception, and the lock expires anyway
+                raise

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import abc
+import functools
 import itertools
 import json
 import math
@@ -12,13 +13,14 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
-from . import _fork, _sse, _wire, errors
+from . import _asyncio, _fork, _sse, _wire, errors
 from ._config import Endpoint
 from ._http import Connection
 from ._interrupts import Flag, Task, pass_interrupt, suppress, try_finally
 from ._transport import Repeat, Transport, backoff, is_outage
 
 _E = TypeVar("_E")
+_T = TypeVar("_T")
 _W = TypeVar("_W", bound="Watch[Any]")
 
 _SILENCE = 15.0  # a node sends a comment every 10 s
@@ -26,6 +28,7 @@ _PROBE = 4.0  # a node reports within 3 s that it cannot reach the data
 _OUTAGE = 3.0  # a watch that has had no node for this long reports it, as a node does that cannot reach the data
 _MAX_PROBED = 1 << 20  # bytes; a node that sends as much reaches the data
 _MAX_SINCE_ID = 10_000
+_CANCEL_CHECK = 0.1  # the longest read for a coroutine; interrupting a read would cost the watch its connection
 _FRESH = _sse.Event("state", '{"fresh":true}', None)
 
 
@@ -78,7 +81,7 @@ class _Stream:
 
 
 class Watch(abc.ABC, Generic[_E]):
-    """An iterator over events, which continues at another node if its node fails or is cut off.
+    """Events for `for` or `async for`. The watch continues at another node if its node fails or is cut off.
 
     It reads only when asked, so it has no growing queue. Any thread may close it. It reports an outage with a
     "state" event. If no node then accepts it within the heap's timeout, it raises the error but keeps its position, and
@@ -92,12 +95,13 @@ class Watch(abc.ABC, Generic[_E]):
         self._last_id = last_id
         self._since_id: dict[str, int] = {}  # the version of each key delivered since, which a new stream would repeat
         self._fresh = True  # as the caller was last told
+        self._outage_due = False  # the caller must be told next that the watch has no node
         self._closed = Flag()
         self._failures = 0
         self._lost: float | None = None  # when the watch lost its node, until it has another
         self._after_fork()
         _fork.register(self)
-        self._connect()
+        self._connect(self._closed)
 
     @abc.abstractmethod
     def _request(self) -> dict[str, Any]:
@@ -116,13 +120,17 @@ class Watch(abc.ABC, Generic[_E]):
         """Return the next event, or None after the timeout. Reconnecting can add up to the heap's timeout."""
         limit = math.inf if timeout is None else _wire.seconds(timeout, "timeout")
         deadline = time.monotonic() + limit
+        return self._as_reader(limit, lambda: self._next(deadline))
 
-        def read() -> _E | None:
+    def _as_reader(self, limit: float, action: Callable[[], _T]) -> _T | None:
+        """Run the action as the only reader. Return None if another thread is still reading after `limit` seconds."""
+
+        def read() -> _T | None:
             self._readers.add(threading.get_ident())
             if not self._reading.acquire(timeout=min(limit, threading.TIMEOUT_MAX)):
                 return None
             try:
-                return self._next(deadline)
+                return action()
             except BaseException:
                 self._disconnect()  # an interrupt may have dropped bytes or an event, but the position is still right
                 raise
@@ -138,25 +146,56 @@ class Watch(abc.ABC, Generic[_E]):
 
     def _next(self, deadline: float) -> _E | None:
         progress = True
+        while (event := self._take()) is None and (progress or time.monotonic() < deadline):
+            progress = self._receive(deadline, self._closed)
+        return event
+
+    def _take(self) -> _E | None:
+        """Return the next event that has been received, and advance the position. It never waits."""
         while not self._closed.is_set():
             stream = self._stream
-            if stream is not None and stream.pending:
+            if self._outage_due:
+                event = self._convert("state", {"fresh": False})
+                self._fresh, self._outage_due = False, False
+                return event
+            elif stream is not None and stream.pending:
                 event = self._deliver(stream, stream.pending.popleft())
                 if event is not None:
                     return event
             elif stream is not None and stream.broken:
                 self._leave_node(stream)
-            elif not progress and time.monotonic() >= deadline:
-                return None
-            elif stream is None:
-                if (event := self._reconnect()) is not None:
-                    return event
-                progress = self._stream is not None
             else:
-                progress = stream.receive(deadline)
-                if progress and not stream.broken:  # the program may send no other requests
-                    self._transport.learn_nodes(stream.connection.endpoint, 0.25, self._closed)
+                return None
         raise errors.Closed("the watch has been closed; start a new one")
+
+    def _receive(self, deadline: float, cancel: Flag) -> bool:
+        """Reconnect, or read from the socket once, and report whether that succeeded. It delivers nothing."""
+        stream = self._stream
+        if stream is None:
+            self._reconnect(cancel)
+            return self._stream is not None
+        progress = stream.receive(deadline)
+        if progress and not stream.broken:  # the program may send no other requests
+            self._transport.learn_nodes(stream.connection.endpoint, 0.25, cancel)
+        return progress
+
+    def _receive_until_ready(self, cancel: Flag) -> None:
+        """Wait until `_take` has something to do."""
+
+        def ready() -> bool:
+            stream = self._stream
+            if self._outage_due or stream is not None and (stream.pending or stream.broken):
+                return True
+            self._receive(time.monotonic() + _CANCEL_CHECK, cancel)
+            return False
+
+        try:
+            self._closed.callbacks.add(cancel.set)
+            while not cancel.is_set() and not self._closed.is_set():
+                if self._as_reader(_CANCEL_CHECK, ready):
+                    return
+        finally:
+            self._closed.callbacks.discard(cancel.set)
 
     def _deliver(self, stream: _Stream, raw: _sse.Event) -> _E | None:
         data = None if raw.data is None else json.loads(raw.data)
@@ -248,13 +287,13 @@ class Watch(abc.ABC, Generic[_E]):
         assert connection is not None
         return _Stream(connection, progress)
 
-    def _connect(self, outage: Callable[[errors.Error], None] | None = None) -> None:
+    def _connect(self, cancel: Flag, outage: Callable[[errors.Error], None] | None = None) -> None:
         if self._failures:
-            self._closed.wait(backoff(self._failures - 1))
-        self._use(self._open(self._transport, self._closed, outage=outage))
+            cancel.wait(backoff(self._failures - 1))
+        self._use(self._open(self._transport, cancel, outage=outage))
 
-    def _reconnect(self) -> _E | None:
-        """Connect again. Return the event that reports an outage, if the caller must hear of one first."""
+    def _reconnect(self, cancel: Flag) -> None:
+        """Connect again, unless the caller must hear of an outage first."""
         lost = self._lost = self._lost or time.monotonic()
 
         def report(error: errors.Error) -> None:
@@ -262,18 +301,14 @@ class Watch(abc.ABC, Generic[_E]):
                 raise _Outage
 
         try:
-            self._connect(report)
+            self._connect(cancel, report)
         except _Outage:
             pass
         except errors.Error as error:
             pass_interrupt(error)
             if not self._retry_forever or not is_outage(error):
                 raise
-        if self._stream is not None or not self._fresh:
-            return None
-        event = self._convert("state", {"fresh": False})
-        self._fresh = False
-        return event
+        self._outage_due = self._stream is None and self._fresh
 
     def _use(self, stream: _Stream) -> None:
         if not self._fresh:  # a new stream reports only that it is not fresh
@@ -322,4 +357,23 @@ class Watch(abc.ABC, Generic[_E]):
         return self
 
     def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def __aiter__(self: _W) -> _W:
+        return self
+
+    async def __anext__(self) -> _E:
+        """Return the next event. A thread only receives it, and this task takes it, so a cancellation loses none."""
+        try:
+            while (event := self._as_reader(0, self._take)) is None:
+                cancel = Flag()
+                await _asyncio.run("dmalloc-watch", functools.partial(self._receive_until_ready, cancel), cancel.set)
+        except errors.Closed:
+            raise StopAsyncIteration from None
+        return event
+
+    async def __aenter__(self: _W) -> _W:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
         self.close()
