@@ -54,7 +54,7 @@ type Peer struct {
 
 	host    PeerHost
 	moved   func(before, now Location) // see NewPeer
-	down    atomic.Int64               // when requests began to fail, in Unix nanoseconds; 0 while the node answers
+	down    atomic.Pointer[time.Time]  // when requests began to fail; nil while the node answers
 	leaving atomic.Bool                // see Leaving
 
 	writer, readers pool // puts and drops share one connection (STASH1); gets use several
@@ -93,7 +93,7 @@ func NewPeer(host PeerHost, n message.NodeID, at Location, moved func(before, no
 // Silent reports whether the node has been failing to answer for at least d.
 func (p *Peer) Silent(d time.Duration) bool {
 	down := p.down.Load()
-	return down != 0 && time.Since(time.Unix(0, down)) >= d
+	return down != nil && time.Since(*down) >= d
 }
 
 // Put stores at most MaxPages pages, which are the concatenation of the parts.
@@ -154,9 +154,9 @@ func (p *Peer) call(from *pool, q request, body [][]byte, answer []byte) (err er
 
 	answered := err == nil || err == ErrFull || err == errLeaving
 	if answered {
-		p.down.Store(0)
+		p.down.Store(nil)
 	} else {
-		p.down.CompareAndSwap(0, time.Now().UnixNano())
+		p.down.CompareAndSwap(nil, new(time.Now()))
 	}
 	return err
 }
