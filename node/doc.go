@@ -158,9 +158,9 @@
 // The launcher sends the faults to inject, and SetFaults (faults.go) passes them on: link faults to the transport, disk faults to one
 // switch under the log and the registers, a hold to the replicas, and clock skew to Node.now.
 //
-// Skew shifts what other nodes see: the times of elections, the moment at which an abandoned transaction is resolved, and the clocks
-// of the companies that this node leads. Those clocks decide when clients and freed addresses are forgotten, and move by at most one
-// minute for each change of the skew, however large. Skew does not shift timeouts, election timers or the failure detector.
+// Skew shifts what depends on the wall clock: the expiry of keys in the companies that this node leads, the recorded times of
+// elections, the moment at which an abandoned transaction is resolved, the schedule of snapshots, and the time in the node's status.
+// It does not shift timeouts, election timers, the failure detector, leases or locks.
 //
 // # Memory
 //

@@ -32,7 +32,7 @@ func (n *Node) Status() message.NodeStatus {
 	s.Stopping = n.stopping.Load()
 	s.Cache = n.holder.Status()
 	s.Work, _ = n.owners.Progress() // a description of long work, such as loading a snapshot
-	s.TimeMS = time.Now().UnixMilli()
+	s.TimeMS = n.now().UnixMilli()
 	s.DiskFree, s.DiskTotal = n.cfg.DiskSpace()
 	s.DiskStalledMS = n.resources.DiskStalled().Milliseconds()
 	s.SyncUS = n.latency.Sync().Microseconds()

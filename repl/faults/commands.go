@@ -67,7 +67,7 @@ func faultVerbs() []repl.Verb {
 			Run:      injectFault,
 			Effects:  []repl.Effect{repl.NoChange},
 			Does:     "skew a node's clock",
-			More:     "The offset does not affect timeouts or elections. It affects the election times shown by `leaders`, the age of unfinished transactions, and the clocks of the companies that the node leads. A company uses its clock to expire its records of old clients and old frees.",
+			More:     "The offset does not affect timeouts, elections, leases or locks. It affects when keys expire in the companies that the node leads, the election times shown by `leaders`, the age of unfinished transactions, and the schedule of snapshots. `status` warns of it.",
 			Examples: []string{"clock 2 +2s", "clock 2 -500ms --for 5s"},
 		},
 		{

@@ -140,7 +140,8 @@ func (ev *evaluator) nodes() {
 		}
 		certainSkew := max(c.AheadMS, -c.AheadMS) - c.WithinMS
 		if certainSkew > maxClockSkew {
-			ev.warn("the clock of node %s is off by %d ms, which affects log timestamps and certificate checks", x.ID, c.AheadMS)
+			ev.warn("the clock of node %s is off by %d ms, so keys with a TTL may expire that much too early or too late; "+
+				"synchronize the clocks of the nodes and of this machine, for example with NTP", x.ID, c.AheadMS)
 		}
 	}
 }
