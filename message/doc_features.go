@@ -188,7 +188,8 @@
 //
 // A lock is a key with a TTL in the table LockTable, in company 1, and its fencing token is the key's version. A CHANGE acquires
 // it with a CheckKey for version 0 (the key must not exist) and a SetKey. With a CheckKey for the token, an ExtendKey renews the
-// lock and a DropKey releases it.
+// lock and a DropKey releases it. The leader times the TTL on its monotonic clock. In the reply to a SCAN of locks, only the
+// difference between a row's deadline and the reply's time has a meaning.
 //
 // While the lock is held, the leader may delay another client's acquisition by up to length milliseconds, so that it can log it
 // together with the release. A CHANGE that only checks the lock ends these delays, and is logged after the acquisitions.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/message"
 )
 
 // expectFormat6Cluster reads everything that the released cluster stored.
@@ -18,13 +19,13 @@ func expectFormat6Cluster(t *testing.T, l *live) {
 
 	for _, g := range format6Generations {
 		name := g.prefix + "-lock"
-		expectDeadline(t, name, g.lockDeadline, func() (time.Duration, error) {
-			held, err := heap.GetLock(ctx, name)
-			if err == nil && (held.Holder != "alice" || held.Token != g.token) {
-				t.Errorf("%s is %+v, but alice held it with token %d", name, held, g.token)
-			}
-			return held.Left, err
-		})
+		// A new leader starts a lock's TTL again, so the lock lasts at least until its deadline, and may be held after it.
+		held, err := heap.GetLock(ctx, name)
+		atLeast := time.Until(time.Unix(g.lockDeadline, 0)) - 2*time.Second // the deadline is rounded
+		expired := message.CodeOf(err) == message.Missing && atLeast < 0
+		if !expired && (err != nil || held.Holder != "alice" || held.Token != g.token || held.Left < atLeast) {
+			t.Errorf("%s is %+v (error %v), but alice held it with token %d for another %v", name, held, err, g.token, atLeast)
+		}
 		_ = heap.ReleaseLock(ctx, name, g.token) // it may have expired
 		if next, err := heap.AcquireLock(ctx, name, client.LockOptions{Wait: client.NoWait}); err != nil || next.Token <= g.token {
 			t.Errorf("the token of %s after %d is %d (error %v)", name, g.token, next.Token, err)

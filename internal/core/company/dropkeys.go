@@ -51,6 +51,7 @@ func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result
 	// DeleteFirst calls the function for each key that it deletes, and returns the space of their values.
 	deleted, values := c.tables.keys.DeleteFirst(x.Key, x.Last, maxKeyBytes, func(key []byte, k keytree.Entry) {
 		c.tables.keyBytes -= keyCost(key)
+		c.updateLockTimer(key, 0, 0)
 		if !quiet {
 			e.Keys = append(e.Keys, KeyChange{Key: string(key), Before: k.Version})
 		}

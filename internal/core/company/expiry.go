@@ -1,6 +1,7 @@
 package company
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 
@@ -11,19 +12,21 @@ import (
 
 // A key may have a deadline. The company reads no clock: the leader stamps its time on entries, and passes it to reads.
 // A key is overdue once its deadline has passed, and stays in the index until an entry removes it. The leader logs REAP requests for
-// that purpose. docs/design/expiry.md has the design.
+// that purpose. Locks expire by other rules (locktimer.go). docs/design/expiry.md has the design.
 //
 //	EXPIRY1  Only a log entry removes a key. REAP removes it only if it still has the version and the deadline that were due.
 //	EXPIRY2  No read returns an overdue key, and no check relies on one. A read waits for the removal; a change performs it.
 //	EXPIRY3  A key that a prepared transaction has read or will change stays until that transaction ends.
 //	EXPIRY4  The index of keys knows the earliest deadline in each of its subtrees (KEYTREE3).
 
-// NextDeadline returns the earliest deadline of all keys, or 0 if none has one.
-func (c *Company) NextDeadline() uint64 { return c.tables.keys.NextDeadline() }
+// NextDeadline returns the earliest deadline of all keys but the locks, or 0 if none has one.
+func (c *Company) NextDeadline() uint64 {
+	return c.tables.keys.NextDeadlineOutside(firstLock, afterLocks)
+}
 
 // expires reports whether a key has a deadline, or a prepared transaction will set one.
 func (c *Company) expires() bool {
-	found := c.NextDeadline() != 0
+	found := c.tables.keys.NextDeadline() != 0
 	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		found = found || p.time != 0 // a transaction has a time only if one of its items has a TTL
 		return !found
@@ -31,9 +34,15 @@ func (c *Company) expires() bool {
 	return found
 }
 
+// anyOverdue reports whether some key may be overdue. It takes constant time, and so cannot leave out the locks.
 func (c *Company) anyOverdue(now uint64) bool {
-	next := c.NextDeadline()
+	next := c.tables.keys.NextDeadline()
 	return next != 0 && next <= now
+}
+
+// isOverdue reports whether a key's deadline has passed at now: EXPIRY5.
+func isOverdue(rules *rules, key []byte, k keytree.Entry, now uint64) bool {
+	return k.Overdue(now) && (!rules.leaderTimesLocks || !isLock(key))
 }
 
 func hasTTL(items []message.Item) bool {
@@ -52,10 +61,11 @@ func setDeadlines(items []message.Item, now uint64) {
 
 // extendKey performs an ExtendKey, which replaces a key's deadline but keeps its value and version. Validation has found the key, so it
 // is absent only if the same transaction has removed it.
-func (c *Company) extendKey(x *message.Item) {
+func (c *Company) extendKey(e *entry, x *message.Item) {
 	if old, found := c.tables.keys.Find(x.Key); found {
-		old.Packed = keytree.Pack(old.Size(), x.Deadline)
+		old.Packed = keytree.Pack(old.Size(), deadlineToStore(e.rules, x, old.Deadline()))
 		c.tables.keys.Put(x.Key, old)
+		c.updateLockTimer(x.Key, x.TTL, old.Deadline())
 	}
 }
 
@@ -81,7 +91,7 @@ func (c *Company) expiryBlocker(key string) (p *preparedTxn) {
 
 // overdueIn lists up to limit overdue keys that an item refers to. A CheckKeys item refers to the first x.Size keys of its range, and
 // overdue keys do not count toward that number.
-func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []string) {
+func (c *Company) overdueIn(rules *rules, x *message.Item, now uint64, limit int) (due []string) {
 	switch {
 	case x.Length() > 0: // it refers to bytes
 	case x.Kind == message.CheckKeys:
@@ -90,7 +100,7 @@ func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []strin
 			if left == 0 {
 				return false
 			}
-			if k.Overdue(now) {
+			if isOverdue(rules, key, k, now) {
 				due = append(due, string(key))
 			} else {
 				left--
@@ -98,7 +108,7 @@ func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []strin
 			return len(due) < limit
 		})
 	default:
-		if k, found := c.tables.keys.Find(x.Key); found && k.Overdue(now) {
+		if k, found := c.tables.keys.Find(x.Key); found && isOverdue(rules, x.Key, k, now) {
 			due = append(due, string(x.Key))
 		}
 	}
@@ -139,7 +149,7 @@ func (c *Company) reapBatch() int { return cmp.Or(c.thresholds.ReapKeys, message
 func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
 	budget := c.reapBatch() // for ranges; single keys are bounded by the number of items
 	for i := range items {
-		due := c.overdueIn(&items[i], e.now, budget)
+		due := c.overdueIn(e.rules, &items[i], e.now, budget)
 		for _, key := range due {
 			if p := c.expiryBlocker(key); p != nil {
 				return keyConflict(p)
@@ -201,8 +211,8 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 	return r
 }
 
-// Reaps returns up to limit REAP requests for the keys that are overdue at now, earliest first. It omits the keys that a
-// prepared transaction keeps.
+// Reaps returns up to limit REAP requests for the locks whose time is up, and then for the keys that are overdue at now, earliest
+// first. It omits the keys that a prepared transaction keeps.
 func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 	maxKeys := limit * c.reapBatch()
 	// A company that is frozen for a snapshot refuses REAP (freeze.go). If the freeze has a deadline, send one key anyway. Only
@@ -215,7 +225,7 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 	}
 
 	n := 0
-	c.tables.keys.Overdue(now, func(key []byte, k keytree.Entry) bool {
+	add := func(key []byte, k keytree.Entry) (more bool) {
 		switch {
 		case c.expiryBlocker(string(key)) != nil:
 			return true
@@ -228,6 +238,11 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 		m.Data = message.AppendItem(m.Data, &drop)
 		n++
 		return n < maxKeys
+	}
+
+	c.expiredLocks(add)
+	c.tables.keys.Overdue(now, func(key []byte, k keytree.Entry) bool {
+		return n < maxKeys && (isLock(key) || add(key, k))
 	})
 	return reaps
 }
@@ -246,9 +261,14 @@ func (c *Company) ReadAt(m *message.Message, now uint64) *message.Message {
 	case m.Op == message.GET && Deadline(a) != 0:
 		got := a.GetReply()
 		got.Live = false // Read put the deadline into Token, which the view also decodes as the flag Live
-		got.LeftMS = Deadline(a) - now
+		if isLock(m.Data) {
+			got.LeftMS = c.lockLeftMS(m.Data)
+		} else {
+			got.LeftMS = Deadline(a) - now
+		}
 		message.Set(a, got)
-	case m.Op == message.SCAN && c.NextDeadline() != 0: // the time is needed only if some key has a deadline
+	case m.Op == message.SCAN && a.ScanPage().NowMS == lockScanTime: // a listing of locks has its own time
+	case m.Op == message.SCAN && c.tables.keys.NextDeadline() != 0: // the time is needed only if some key has a deadline
 		page := a.ScanPage()
 		page.NowMS = now
 		message.Set(a, page)
@@ -271,7 +291,14 @@ func (c *Company) meetsOverdue(m *message.Message, now uint64) bool {
 
 	// A ScanTotal counts its whole range, whatever the item's size.
 	if m.Op == message.SCAN && message.ScanMode(m.Value) == message.ScanTotal && len(items) == 1 {
-		return c.tables.keys.HasOverdue(items[0].Key, items[0].Last, now)
+		return c.rangeHasOverdue(items[0].Key, items[0].Last, now)
 	}
-	return slices.ContainsFunc(items, func(x message.Item) bool { return len(c.overdueIn(&x, now, 1)) > 0 })
+	return slices.ContainsFunc(items, func(x message.Item) bool { return len(c.overdueIn(latestRules, &x, now, 1)) > 0 })
+}
+
+// rangeHasOverdue reports whether a key in [from, before) is overdue, in logarithmic time. It skips the locks: EXPIRY5.
+func (c *Company) rangeHasOverdue(from, before []byte, now uint64) bool {
+	lowerEnd := slices.MinFunc([][]byte{before, firstLock}, bytes.Compare)
+	upperStart := slices.MaxFunc([][]byte{from, afterLocks}, bytes.Compare)
+	return c.tables.keys.HasOverdue(from, lowerEnd, now) || c.tables.keys.HasOverdue(upperStart, before, now)
 }

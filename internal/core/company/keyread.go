@@ -77,6 +77,10 @@ func (c *Company) scan(m *message.Message) *message.Message {
 			Read:    func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) },
 			MaxRows: uint64(c.thresholds.ReplyRows),
 		}
+		if isLock(x.Key) {
+			source.Range = c.rangeOfLocks
+			message.Set(a, message.ScanPage{NowMS: lockScanTime})
+		}
 		stop = keytree.Scan(source, m, x, a)
 	} else if refused := c.checkKeyLocks(m, x); refused != nil && m.Size != 0 {
 		// In a ScanTotal, a Size other than 0 asks for a Conflict, instead of a list of in-doubt transactions, if a prepared

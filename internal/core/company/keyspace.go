@@ -1,7 +1,6 @@
 package company
 
 import (
-	"bytes"
 	"math"
 	"slices"
 
@@ -192,10 +191,8 @@ func (c *Company) onlyCoordinates(items []message.Item) bool {
 		return false
 	}
 
-	locks := append([]byte(message.LockTable), message.TableKeys) // the prefix of the keys of all locks
-	if bytes.HasPrefix(x.Key, locks) {
-		afterLocks := append([]byte(message.LockTable), message.TableKeys+1)
-		return c.tables.keys.Count(locks, afterLocks) < message.ReservedLocks
+	if isLock(x.Key) {
+		return c.tables.keys.Count(firstLock, afterLocks) < message.ReservedLocks
 	}
 	return slots.IsPagerNote(x.Key)
 }

@@ -67,6 +67,7 @@ type tables struct {
 	usage    usage                 // work done by the entry that is being applied
 
 	placements map[string]*slots.Record // by table ID; nil until a table has moved
+	lockTimers LockTimers               // nil until TimeLocks; not part of the replicated state
 
 	// keyBytes is the sum of keyCost over the keys, and over every SetKey of a prepared transaction.
 	keyBytes   uint64
@@ -331,7 +332,7 @@ type KeyChange struct {
 func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 	switch {
 	case x.Kind == message.ExtendKey:
-		c.extendKey(x)
+		c.extendKey(e, x)
 		return
 	case x.Kind == message.MoveKeys:
 		c.moveOut(e, x)
@@ -375,12 +376,13 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 		}
 		k = keytree.Entry{
 			At:      at,
-			Packed:  keytree.Pack(uint64(len(x.Data)), x.Deadline),
+			Packed:  keytree.Pack(uint64(len(x.Data)), deadlineToStore(e.rules, x, 0)),
 			Kind:    x.Value, // in a SetKey, Value is the type of the value
 			Version: version,
 		}
 		old, found = c.tables.keys.Put(x.Key, k)
 	}
+	c.updateLockTimer(x.Key, x.TTL, k.Deadline())
 
 	// Release what the previous value used, and report the change.
 	change := KeyChange{Key: string(x.Key), Version: k.Version, Deadline: k.Deadline(), Kind: k.Kind, Value: x.Data}

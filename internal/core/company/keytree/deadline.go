@@ -34,6 +34,33 @@ func (n *node) replaceDeadline(old, next uint64) {
 // NextDeadline returns the earliest deadline of all keys, or 0 if none has one.
 func (t *Tree) NextDeadline() uint64 { return t.root.deadline }
 
+// NextDeadlineOutside is NextDeadline for the keys that are not in [from, before). It takes logarithmic time. from must be less than
+// before.
+func (t *Tree) NextDeadlineOutside(from, before []byte) uint64 {
+	return t.root.earliestOutside(from, before)
+}
+
+// earliestOutside returns the earliest deadline below n that is not in [from, before). A nil bound is no bound.
+func (n *node) earliestOutside(from, before []byte) (deadline uint64) {
+	if n.deadline == 0 {
+		return 0
+	}
+	first, end := n.span(from, before) // the entries or children that overlap the range
+	if first >= end {
+		return n.deadline
+	}
+
+	for i := range n.keys.len() {
+		switch {
+		case i < first || i >= end:
+			deadline = earlier(deadline, n.deadlineAt(i))
+		case !n.isLeaf() && (i == first && from != nil || i == end-1 && before != nil): // the child may extend beyond the range
+			deadline = earlier(deadline, n.children[i].earliestOutside(only(i == first, from), only(i == end-1, before)))
+		}
+	}
+	return deadline
+}
+
 // Overdue calls f for the keys that have expired at now, by deadline and then by key, until f returns false. The key is valid only
 // during the call, and f must not change the tree.
 func (t *Tree) Overdue(now uint64, f func(key []byte, e Entry) bool) {

@@ -137,6 +137,13 @@ func TestTreeMatchesAMap(t *testing.T) {
 					due != slices.ContainsFunc(got, func(r row) bool { return r.Overdue(now) }) {
 					t.Fatalf("seed %d, round %d: %d keys from %q to %q, overdue: %v", seed, round, n, from, before, due)
 				}
+				var outside uint64
+				for _, r := range slices.Concat(within(want, "", from), within(want, before, "\xff\xff\xff\xff")) {
+					outside = earlier(outside, r.Deadline())
+				}
+				if next := m.NextDeadlineOutside([]byte(from), []byte(before)); from < before && next != outside {
+					t.Fatalf("seed %d, round %d: the next deadline outside %q to %q is %d, want %d", seed, round, from, before, next, outside)
+				}
 				if e, _ := m.Find([]byte(from)); e != m.want[from] {
 					t.Fatalf("seed %d, round %d: %q has %v", seed, round, from, e)
 				}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/backoff"
+	"dmalloc/internal/core/company"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -16,7 +17,8 @@ import (
 // supplies the leader's clock. The leader stamps entries with its time, and proposes REAP requests that remove overdue keys. A
 // read that meets an overdue key waits until the key has been removed. docs/design/expiry.md has the design.
 //
-// machine.deadline is the earliest deadline of any key, or 0 if no key has one. All times are in Unix milliseconds.
+// machine.deadline is the earliest deadline of any key, or 0 if no key has one. Deadlines are in Unix milliseconds. Locks have none:
+// the leader removes them when their timers have run out (locktimers.go).
 
 const (
 	// reapsAtOnce is how many REAP requests are in flight together, so that a slow disk or link still removes keys quickly.
@@ -36,6 +38,10 @@ var reapBackoff = backoff.Exponential{First: 2 * time.Millisecond, Max: 200 * ti
 // expiry is the part of a replica that waits for deadlines.
 type expiry struct {
 	wake chan struct{} // capacity 1; wakes expiryLoop
+
+	// noteDeadline sets these, and machine.mu guards them. They are nil in the directory.
+	locks *lockTimers
+	timed *company.Company // the state whose locks they time
 
 	mu      sync.Mutex // guards the fields below
 	delayed []delayedRead
@@ -76,11 +82,18 @@ func (q request) changesKeys() bool {
 	return q.m.Op == message.CHANGE || q.m.Op == message.PREPARE
 }
 
-// noteDeadline publishes the earliest deadline, and wakes expiryLoop if it has become earlier. The caller holds c.mu.
+// noteDeadline publishes the earliest deadline, and wakes expiryLoop if it has become earlier. If the state has been replaced, it
+// starts the timers of its locks. The caller holds c.mu.
 func (c *machine) noteDeadline() {
 	h, ok := c.state.(*Heap)
 	if !ok {
 		return
+	}
+
+	if x := &c.expiry; x.timed != h.Company {
+		x.timed = h.Company
+		x.locks = newLockTimers(func() { wait.Signal(x.wake) })
+		h.TimeLocks(x.locks)
 	}
 
 	next := h.NextDeadline()
@@ -100,7 +113,7 @@ func (r *Replica) readNow(m *message.Message) (a *message.Message, now uint64) {
 	c := r.machine
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if c.deadline.Load() == 0 { // no key has a deadline
+	if c.deadline.Load() == 0 && c.expiry.locks.none() { // nothing expires
 		return c.state.Read(m), 0
 	}
 
@@ -199,11 +212,37 @@ func (r *Replica) AwaitExpiry(ctx context.Context) error {
 	}
 }
 
-// reap proposes the removal of the keys that are overdue at now, and waits for the outcome. It returns how many keys were
-// removed. blocked says that overdue keys are left, either because they cannot be removed yet or because they were too many.
-func (r *Replica) reap(now uint64) (removed uint64, blocked bool) {
+// untilExpiry returns the time until the next key or lock expires, but at most clockRecheck. It reports false if nothing expires.
+func (r *Replica) untilExpiry() (until time.Duration, expires bool) {
+	r.View(func(Machine) { until, expires = r.machine.expiry.locks.untilNext() })
+	if !expires {
+		until = clockRecheck
+	}
+	if next := r.machine.deadline.Load(); next != 0 {
+		untilKeyMS := int64(next) - int64(r.WallClock())
+		return min(until, time.Duration(untilKeyMS)*time.Millisecond, clockRecheck), true
+	}
+	return min(until, clockRecheck), expires
+}
+
+// expiryIsDue reports whether a key is overdue, or a lock's time is up.
+func (r *Replica) expiryIsDue() bool {
+	until, expires := r.untilExpiry()
+	return expires && until <= 0
+}
+
+// restartLockTimers gives every lock its whole TTL again. A holder could not renew its lock while the company had no leader.
+func (r *Replica) restartLockTimers() {
+	r.machine.mu.Lock()
+	defer r.machine.mu.Unlock()
+	r.machine.expiry.locks.restart()
+}
+
+// reap proposes the removal of the keys and locks that have expired, and waits for the outcome. It returns how many were removed.
+// blocked says that others are left, either because they cannot be removed yet or because they were too many.
+func (r *Replica) reap() (removed uint64, blocked bool) {
 	var reaps []*message.Message
-	r.View(func(m Machine) { reaps = m.(*Heap).Reaps(now, reapsAtOnce) })
+	r.View(func(m Machine) { reaps = m.(*Heap).Reaps(r.WallClock(), reapsAtOnce) })
 
 	replies := make(chan *message.Message, len(reaps))
 	for _, m := range reaps {
@@ -216,12 +255,10 @@ func (r *Replica) reap(now uint64) (removed uint64, blocked bool) {
 			removed += a.Value // the number of keys that this REAP has removed
 		}
 	}
-
-	next := r.machine.deadline.Load()
-	return removed, next != 0 && next <= now
+	return removed, r.expiryIsDue()
 }
 
-// expiryLoop removes overdue keys while this replica leads, until the replica stops. It has one timer, for the earliest deadline.
+// expiryLoop removes expired keys and locks while this replica leads, until the replica stops. It has one timer, for the earliest.
 func (r *Replica) expiryLoop() {
 	x := &r.machine.expiry
 	defer func() {
@@ -233,33 +270,34 @@ func (r *Replica) expiryLoop() {
 	timer := time.NewTimer(clockRecheck)
 	defer timer.Stop()
 	retryDelay := reapBackoff.First
+	var restartedFor *leadership
 	for {
 		timer.Stop()
 		l := r.lead.Load()
+		if l.mine && l != restartedFor {
+			restartedFor = l
+			r.restartLockTimers()
+		}
 
 		// Remove the overdue keys, and answer the reads that have waited for that.
 		var removed uint64
 		var blocked bool
-		if next := r.machine.deadline.Load(); l.mine && next != 0 {
-			if now := r.WallClock(); next <= now {
-				removed, blocked = r.reap(now)
-			}
+		if l.mine && r.expiryIsDue() {
+			removed, blocked = r.reap()
 		}
 		if r.retryReads() {
 			blocked = true
 		}
 
 		// Set the timer. If keys were removed and others are still overdue, the second case makes it fire at once.
-		next := r.machine.deadline.Load()
+		until, expires := r.untilExpiry()
 		switch {
 		case blocked && removed == 0:
 			// A prepared transaction or a write freeze blocks the removal, or the log accepts no entries. Retry with backoff.
 			timer.Reset(retryDelay)
 			retryDelay = reapBackoff.Next(retryDelay)
-		case l.mine && next != 0:
-			untilNext := int64(next) - int64(r.WallClock())
-			sleepMS := min(untilNext, clockRecheck.Milliseconds())
-			timer.Reset(time.Duration(sleepMS) * time.Millisecond)
+		case l.mine && expires:
+			timer.Reset(until)
 			retryDelay = reapBackoff.First
 		default: // no timer is needed until a deadline or the leader changes
 			retryDelay = reapBackoff.First
