@@ -30,6 +30,7 @@ func (n *Node) Status() message.NodeStatus {
 	}
 	s.CaughtUp = n.checkLeaders() == nil && !n.starting.Load()
 	s.Stopping = n.stopping.Load()
+	s.ChangedByOthers = n.changedByOthers.Load()
 	s.Cache = n.holder.Status()
 	s.Work, _ = n.owners.Progress() // a description of long work, such as loading a snapshot
 	s.TimeMS = n.now().UnixMilli()
