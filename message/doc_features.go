@@ -113,6 +113,7 @@
 //	LOOK    company, data             validates checks without a log entry. The reply's index is that of the last change to the
 //	                                  checked data, or a later one
 //	LOOK    company                   lists the company's prepared transactions, encoded as in the reply to a READ
+//	LOOK    company, renewable txn    renews the reservations of that transaction's client: see RenewableSeq
 //
 // A company also stores keys with values. A key has up to 1024 bytes, and starts with the ID of its table. Only transactions
 // change keys, and each change gives the key a new version. In the reply to a CHANGE, length is the version of the last key that
