@@ -22,7 +22,8 @@ type Options struct {
 	// Chronicle is Config.Chronicle for Connect. Only the launcher sets it: DialWith asks the launcher by itself.
 	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]LauncherEvent, error)
 	// Token is a token without scopes, for a cluster that has a token file and no certificates. The cluster's own Unix user
-	// needs none to dial a node on the same machine. If the token has a role, the connection is limited to it.
+	// needs none to dial a node on the same machine. If the token has a role, the connection is limited to it. The default is
+	// the token that dmalloc generates for the user on a system such as macOS, if there is one.
 	Token string
 	// Dial opens a connection to HOST:PORT, for example through a tunnel or on a simulated network. nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -37,10 +38,14 @@ type Options struct {
 
 // keys returns the keys with which the client answers a node's authentication challenge.
 func (o Options) keys() []auth.Key {
-	if o.Token == "" || slices.Contains(o.learned, auth.KeyOf(o.Token)) {
+	token := o.Token
+	if token == "" && o.Certs == nil && o.Dial == nil {
+		token = auth.UserToken() // exists only where the kernel does not identify Unix users
+	}
+	if token == "" || slices.Contains(o.learned, auth.KeyOf(token)) {
 		return o.learned
 	}
-	return append([]auth.Key{auth.KeyOf(o.Token)}, o.learned...)
+	return append([]auth.Key{auth.KeyOf(token)}, o.learned...)
 }
 
 // Options returns options for further connections to the same cluster. If the Conn was dialed to a node on this machine, they

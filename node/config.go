@@ -54,10 +54,14 @@ type Config struct {
 	Spill   string
 	Certs   *certs.Config       // for all listeners and connections; nil disables TLS
 	Tokens  [][]byte            // from web.ReadTokens; if there are any, an HTTP request must present one
-	Guard   *auth.Guard         // authenticates connections to Listener if there are no certificates; nil accepts all
+	Guard   *auth.Guard         // authenticates connections to Listener if there are no certificates; nil if there are no tokens
 	Origins []string            // sites whose pages may use documents
 	Pagers  []message.PagerHost // the hosts that namespaces with a remote pager may call
 	Version string
+
+	// Insecure opens the ports that have neither tokens nor certificates to everybody. Otherwise they admit only this process's
+	// Unix user and root, which needs TCP connections and a kernel that identifies their users.
+	Insecure bool
 
 	PublicURLs []string // addresses at which a reverse proxy serves the cluster
 

@@ -73,6 +73,7 @@ func (n *Node) openWeb() (err error) {
 		PublicURLs: n.cfg.PublicURLs,
 		TLS:        secure,
 		Tokens:     n.cfg.Tokens,
+		OwnerOnly:  !n.cfg.Insecure,
 		Origins:    n.cfg.Origins,
 		Debug:      n.cfg.Debug,
 

@@ -159,6 +159,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	if cfg.DiskSpace == nil {
 		cfg.DiskSpace = func() (free, total uint64) { return resources.DiskSpace(cfg.Dir) }
 	}
+	cfg.Guard = cfg.Guard.OrOwner(cfg.Insecure)
 
 	n := newNode(cfg)
 	defer func() {

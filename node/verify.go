@@ -35,7 +35,7 @@ func answerSpace(n *Node, m *message.Message, reply func(*message.Message)) {
 			return r.Space()
 		}
 		found, err := r.Map()
-		found.Restricted = n.cfg.Certs != nil || n.cfg.Guard != nil || len(n.cfg.Tokens) > 0 // the cluster authenticates its clients
+		found.Restricted = n.cfg.Certs != nil || n.cfg.Guard.HasTokens() || len(n.cfg.Tokens) > 0 // the cluster authenticates its clients
 		return found, err
 	})
 }

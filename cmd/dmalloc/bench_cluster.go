@@ -30,6 +30,9 @@ func startBenchCluster(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
 	if s.Memory > 0 { // the memory that the benchmark needs; it can only raise the default
 		cfg.Memory = max(launcher.DefaultMemory, s.Memory)
 	}
+	if _, err := useTokenFile(&cfg, ""); err != nil {
+		return nil, err
+	}
 	const quiet = true
 	c, err := startCluster(ctx, cfg, quiet)
 	if err != nil {

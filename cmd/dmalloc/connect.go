@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/transport"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
 )
@@ -104,6 +106,8 @@ func connectOne(ctx context.Context, address string, opts client.Options) (c *cl
 		if port, ok := transport.MessagePortIn(dialErr); ok {
 			err = message.Errorf(message.InvalidArgument, "%v; this node's message port is %s", err, port)
 		}
+		return nil, "", err
+	case refusedUser(err):
 		return nil, "", err
 	case err != nil: // it does not work as an HTTP address either, so the first error is the relevant one
 		return nil, "", dialErr
@@ -225,6 +229,14 @@ func lookUp(ctx context.Context, scheme, host, path string, opts client.Options,
 		return message.Errorf(message.Unavailable, "cannot reach a node at %s://%s: %v", scheme, host, err)
 	}
 	defer resp.Body.Close()
+
+	if resp.StatusCode == http.StatusForbidden {
+		var body struct{ Error struct{ Message string } }
+		_ = json.NewDecoder(io.LimitReader(resp.Body, maxLookupSize)).Decode(&body) // the server need not be a node
+		if refusal := auth.OwnerRefusal(body.Error.Message); refusal != nil {
+			return fmt.Errorf("the node at %s refused the request: %w", host, refusal)
+		}
+	}
 
 	tokenTooWeak := resp.StatusCode == http.StatusForbidden && opts.Token != ""
 	switch {

@@ -100,11 +100,10 @@ later.`,
 // run starts a cluster, and runs a shell on it whose only command is the drill.
 func (f *drillFlags) run(cmd *cobra.Command, args []string) error {
 	s := sessionFlags{
-		output:    f.output,
-		timeout:   5 * time.Second,
-		color:     "auto",
-		yes:       true,
-		tokenFile: f.up.tokens,
+		output:  f.output,
+		timeout: 5 * time.Second,
+		color:   "auto",
+		yes:     true,
 	}
 	args, s.drillCommand = splitAtDash(cmd, args)
 	if cmd.ArgsLenAtDash() >= 0 {
@@ -138,6 +137,7 @@ func (f *drillFlags) run(cmd *cobra.Command, args []string) error {
 
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
+	s.tokenFile = f.up.tokens
 	c, err := startCluster(ctx, cfg, f.up.quiet)
 	if err != nil {
 		return exit{exitNoCluster, err}

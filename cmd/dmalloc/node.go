@@ -279,6 +279,11 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	if err := f.settingsFlags.apply(&cfg.Settings); err != nil {
 		return err
 	}
+	givenTokens := f.tokens
+	f.tokens, err = tokenFileFor(givenTokens, f.certs, f.insecure)
+	if err != nil {
+		return err
+	}
 	cfg.Token, err = f.apply(&cfg.Node)
 	if err != nil {
 		return err
@@ -298,6 +303,9 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 
 	p := f.process(slog.LevelInfo)
 	f.sources.warn(p.Log) // about environment variables that look like misspelled settings
+	if f.tokens != givenTokens {
+		p.Log.Info(generatedTokenNotice(f.tokens))
+	}
 	// Tell systemd about the node's state, if it runs the node. The shutdown is announced as soon as a signal arrives.
 	manager := daemon.NewNotifier(os.Getenv("NOTIFY_SOCKET"), p.Log)
 	cfg.Status = manager.Status
@@ -313,7 +321,7 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 		}
 		p.Log.Info("node stopped", "reason", reason)
 	}
-	if needsToken(err) {
+	if needsToken(err) && !refusedUser(err) {
 		err = fmt.Errorf("%w; to give a joining node a token, pass a copy of the cluster's token file with --token-file", err)
 	}
 	return nodeExit(err, f.certs)

@@ -33,10 +33,48 @@ func withoutCredentials(env []string) []string {
 	})
 }
 
-// needsToken reports whether a connection was refused for a missing or unsuitable token.
+// needsToken reports whether a connection was refused for a missing or unsuitable token, or for its Unix user.
 func needsToken(err error) bool {
 	_, ok := errors.AsType[auth.Refusal](err)
 	return ok
+}
+
+// refusedUser reports whether a cluster without tokens has refused a connection for its Unix user.
+func refusedUser(err error) bool {
+	return errors.Is(err, auth.ErrOtherUser) || errors.Is(err, auth.ErrUnknownUser)
+}
+
+// tokenFileFor returns the token file of a cluster with these flags, or "" if it has none. Where the kernel does not identify Unix
+// users, a cluster without credentials gets the user's generated token, because it could otherwise admit only everybody or nobody.
+func tokenFileFor(given, certs string, insecure bool) (string, error) {
+	if given != "" || certs != "" || insecure || auth.IdentifiesUsers() {
+		return given, nil
+	}
+	path, err := auth.CreateUserToken()
+	if err != nil {
+		return "", usage("this system does not identify the Unix user of a connection, so the cluster needs a token, but storing one failed: %v; pass --token-file, --certs or --insecure", err)
+	}
+	return path, nil
+}
+
+// useTokenFile gives a new cluster the tokens of tokenFileFor, and returns the file's path.
+func useTokenFile(cfg *launcher.Config, given string) (string, error) {
+	path, err := tokenFileFor(given, cfg.Certs, cfg.Insecure)
+	if path == "" {
+		return "", err
+	}
+	cfg.Tokens, cfg.Token, err = readTokens(path)
+	if err != nil {
+		return "", err
+	}
+	ensureFullToken(cfg)
+	return path, nil
+}
+
+// generatedTokenNotice tells the user about a token file that tokenFileFor has chosen.
+func generatedTokenNotice(path string) string {
+	return fmt.Sprintf("this system does not identify the Unix user of a connection, so HTTP clients need the token in %s; for Python, set %s to it",
+		path, tokenVariable)
 }
 
 // readTokens reads the file of --token-file. tokens is what a node needs to check the tokens of its callers. full is the file's first

@@ -29,6 +29,7 @@ import (
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/launcher/background"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -58,7 +59,8 @@ type upFlags struct {
 	learn    bool
 	listen   string
 
-	nodesGiven bool // -n was set explicitly, so zero does not mean the default
+	nodesGiven     bool // -n was set explicitly, so zero does not mean the default
+	generatedToken bool // tokens is not the value of --token-file, but the file that tokenFileFor has chosen
 }
 
 // given notes which of the flags were on the command line.
@@ -183,6 +185,9 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	// The cluster is ready. Record its addresses in the data directory, and then either stay in the background or run the shell.
 	withdraw := p.publish(c, f.certs, f.tokens)
 	defer withdraw()
+	if f.generatedToken && !f.quiet {
+		tell("%s", generatedTokenNotice(f.tokens))
+	}
 	if f.detach {
 		return p.serve(ctx, c, f)
 	}
@@ -190,16 +195,20 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	s.opts.Launcher = true // the clients of `demo` and `drill` are the shell's own, and must not count as other programs
 	s.tokenFile = f.tokens
 	if !f.quiet {
-		printBanner(c, cfg, s)
+		f.printBanner(c, cfg, s)
 	}
 	return s.run(ctx, c.heap, c.launcher)
 }
 
 // printBanner tells the user of a new shell how else to reach the cluster.
-func printBanner(c *runningCluster, cfg launcher.Config, s *sessionFlags) {
+func (f *upFlags) printBanner(c *runningCluster, cfg launcher.Config, s *sessionFlags) {
 	if s.interactive() {
 		n := pageNode(c.launcher.Directory())
-		fmt.Fprintf(os.Stderr, "web page and HTTP API: %s\n", pageAddress(n.HTTP, cfg))
+		page := pageAddress(n.HTTP, cfg)
+		if f.generatedToken {
+			page += "#token=" + cfg.Token
+		}
+		fmt.Fprintf(os.Stderr, "web page and HTTP API: %s\n", page)
 	}
 	if len(s.commands) == 0 && s.script == "" {
 		n := entryNode(c.launcher.Directory())
@@ -256,12 +265,17 @@ func (f *upFlags) config(dot string) (launcher.Config, error) {
 	for _, warning := range exposedTokens(pagerTokenFiles(f.pagers)) {
 		tell("dmalloc: warning: %s", warning)
 	}
-	if f.tokens != "" {
-		cfg.Tokens, cfg.Token, err = readTokens(f.tokens)
-		if err != nil {
-			return cfg, err
-		}
-		ensureFullToken(&cfg)
+	tokenFile, err := useTokenFile(&cfg, f.tokens)
+	if err != nil {
+		return cfg, err
+	}
+	if tokenFile != f.tokens {
+		f.tokens = tokenFile
+		f.generatedToken = true
+	}
+	eachNode := launcher.NodeConfig{PublicURLs: cfg.PublicURLs, Tokens: cfg.Tokens, Certs: cfg.Certs, Insecure: cfg.Insecure}
+	if err := eachNode.CheckProxy(); err != nil {
+		return cfg, exit{exitUsage, err}
 	}
 
 	if dot != "" {
@@ -347,8 +361,8 @@ const (
 	spillUsage    = "store heap pages in scratch files in this directory on each host, so that the heap can be larger than RAM (default: in memory)"
 	tokensUsage   = "require a token from this file: one per line, optionally followed by role:read-only, role:read-write, or scopes such as documents:todo; # starts a comment. HTTP requests must send Authorization: Bearer TOKEN. Without --certs, other Unix users and other machines must also set DMALLOC_TOKEN to connect"
 	originsUsage  = "allow web pages from this origin, such as https://app.example, to use documents over HTTP (CORS); repeatable"
-	publicUsage   = "URL at which a reverse proxy serves the cluster, such as https://heap.example; nodes accept it as Host and Origin; repeatable"
-	insecureUsage = "allow non-loopback addresses without certificates; unless --token-file is set, anyone who can connect can read and change all data"
+	publicUsage   = "URL at which a reverse proxy serves the cluster, such as https://heap.example; nodes accept it as Host and Origin; requires --token-file, --certs or --insecure; repeatable"
+	insecureUsage = "without certificates, allow non-loopback addresses; without --token-file too, admit anyone who can connect, with full access (default: only this Unix user and root)"
 )
 
 // readOrigins parses the values of a flag that takes web origins.
@@ -459,7 +473,7 @@ func (c *runningCluster) launch(ctx context.Context, cfg *launcher.Config) error
 		warnOfExpiry(opts, cfg)
 	}
 
-	c.control, err = launcher.Listen(opts, cfg.Tokens)
+	c.control, err = launcher.Listen(opts, auth.NewGuard(cfg.Tokens).OrOwner(cfg.Insecure))
 	if err != nil {
 		return err
 	}

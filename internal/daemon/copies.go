@@ -83,7 +83,7 @@ func (s *standalone) knownPeers() (discovery.Prober, []string, error) {
 	if err != nil {
 		return discovery.Prober{}, nil, err
 	}
-	prober := discovery.Prober{TLS: client.Options{Certs: own}.TLS(), Guard: s.guard, Keys: s.keys()}
+	prober := discovery.Prober{TLS: client.Options{Certs: own}.TLS(), Guard: s.portGuard(), Keys: s.keys()}
 	addresses := slices.Concat(s.seeds(), s.me.Known) // from the command line, and from the last run
 	slices.Sort(addresses)
 	return prober, slices.Compact(addresses), nil

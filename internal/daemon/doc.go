@@ -17,7 +17,8 @@
 //   - A survey is one round in which an empty node asks all its peers for their state.
 //   - A node's boot number counts its starts. To announce a start is to send that number to the directory.
 //   - "The directory" by itself is the replicated cluster metadata.
-//   - A guard (auth.Guard) checks the tokens of callers on the message port. A node that requires no tokens has a nil guard.
+//   - A guard (auth.Guard) checks the tokens of callers on the message port. A node that requires no tokens has a nil guard,
+//     and admits only its own Unix user and root unless it runs with --insecure.
 //
 // # Invariants
 //

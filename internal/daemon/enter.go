@@ -66,7 +66,7 @@ func (s *standalone) enter(ctx context.Context) error {
 	defer lobby.close()
 
 	// Survey the peers until their answers allow this node to found or join a cluster.
-	prober := discovery.Prober{TLS: own.TLS(), Guard: s.guard, Keys: s.keys()}
+	prober := discovery.Prober{TLS: own.TLS(), Guard: s.portGuard(), Keys: s.keys()}
 	waiting := progress{s: s} // logs what the node waits for
 	pause := surveyBackoff.First
 	for {
@@ -110,6 +110,9 @@ func (s *standalone) becomeFounder(step founding.Step) error {
 	s.Log.Info("founded a new cluster", "cluster", s.me.Settings.Cluster, "node", s.me.ID, "nodes", len(step.Record.Founders))
 	return s.me.save(s.Node.Dir)
 }
+
+// portGuard returns the guard for the node's connections: that of its tokens or, without any, of its Unix user.
+func (s *standalone) portGuard() *auth.Guard { return s.guard.OrOwner(s.Node.Insecure) }
 
 // keys returns the keys that the node presents to peers that require a token, besides the keys of its own guard.
 func (s *standalone) keys() []auth.Key {
@@ -204,7 +207,7 @@ func (s *standalone) retire(
 		Cluster:     cluster,
 		Incarnation: me.Incarnation,
 		TLS:         client.Options{Certs: own}.TLS(),
-		Guard:       s.guard,
+		Guard:       s.portGuard(),
 		Keys:        s.keys(),
 	})
 	if err != nil {

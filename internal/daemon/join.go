@@ -1,7 +1,9 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -63,7 +65,7 @@ func (s *standalone) join(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		prober := discovery.Prober{TLS: own.TLS(), Guard: s.guard, Keys: s.keys()}
+		prober := discovery.Prober{TLS: own.TLS(), Guard: s.portGuard(), Keys: s.keys()}
 		answer := prober.Probe(short, address) // the directory lacks how the cluster was founded
 		if answer.Report == nil || answer.Report.Record == nil {
 			return message.Errorf(message.Unavailable, "join the cluster at %s: the node did not describe its cluster (%s); try again", address, answer.Failure)
@@ -181,11 +183,11 @@ func (s *standalone) followGuard(ctx context.Context, address string, own client
 		return err
 	case !peer.Guarded: // the cluster requires no tokens
 		if s.guard != nil {
-			s.Log.Warn("the cluster has no tokens, so --token-file protects only this node's HTTP port; start the cluster with --token-file to protect the message ports")
+			s.Log.Warn("the cluster has no tokens, so --token-file applies only to this node's HTTP port; start the cluster with --token-file to use tokens on the message ports")
 		}
 		s.guard = nil
 		s.me.Guarded = false
-		return nil
+		return cmp.Or(s.Node.CheckProxy(), s.checkPeerUser(ctx, address)) // before the cluster counts on this node
 	case peer.Guard == nil && len(s.guard.Keys()) == 0: // the peer shares none, and this node has none with full access
 		return message.Errorf(message.InvalidArgument, "the cluster at %s requires a token, because it runs as another Unix user or on another machine; pass a copy of its token file with --token-file (the file must contain a token with full access)", address)
 	}
@@ -198,6 +200,24 @@ func (s *standalone) followGuard(ctx context.Context, address string, own client
 		s.Node.Tokens = peer.Guard.Tokens()
 	}
 	return nil
+}
+
+// checkPeerUser refuses to join a cluster without tokens whose nodes this one would not admit. The cluster would otherwise gain a
+// member that it cannot reach, as when root adds a node to another user's cluster.
+func (s *standalone) checkPeerUser(ctx context.Context, address string) error {
+	t, err := transport.New(transport.Config{Self: message.NoNode, Guard: s.portGuard()})
+	if err != nil {
+		return err
+	}
+	defer t.Close()
+
+	_, err = t.Identify(ctx, address)
+	if errors.Is(err, auth.ErrOtherListener) {
+		return message.Errorf(message.InvalidArgument,
+			"the cluster at %s has no tokens and is not known to run as this Unix user, so this node would not admit its nodes; run this node as the cluster's user, or pass --insecure",
+			address)
+	}
+	return err
 }
 
 // awaitGuard waits until it can fetch the cluster's tokens from a peer (DAEMON4).

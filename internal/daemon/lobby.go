@@ -41,7 +41,7 @@ func (s *standalone) openLobby(report founding.Report, id message.NodeID, o clie
 		Self:     id,
 		Listener: messages,
 		TLS:      o.TLS(),
-		Guard:    s.guard,
+		Guard:    s.portGuard(),
 		Handle:   l.handle,
 	})
 	if err != nil {

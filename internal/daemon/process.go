@@ -140,6 +140,7 @@ func (p Process) nodeConfig(c launcher.NodeConfig, at ports, own *certs.Config, 
 		Certs:      own,
 		Tokens:     c.Tokens,
 		Guard:      guard,
+		Insecure:   c.Insecure,
 		Origins:    c.Origins,
 		PublicURLs: c.PublicURLs,
 		Pagers:     c.Pagers,
@@ -167,6 +168,7 @@ func openControlSocket(c launcher.NodeConfig, at ports, guard *auth.Guard) *ctls
 		Listen:    at.messages.TCPListener.Addr().String(),
 		Certs:     c.Certs,
 		Tokens:    guard.Tokens(),
+		Insecure:  c.Insecure,
 		Outlive:   true, // mapd keeps running if this process dies
 		NodeState: string(message.JSON(peers)),
 	}

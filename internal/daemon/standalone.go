@@ -137,6 +137,9 @@ func (s *standalone) run(ctx context.Context) (err error) {
 		return err
 	}
 
+	if err := s.Node.CheckProxy(); err != nil { // only now, because the node may have got its tokens from a peer
+		return err
+	}
 	s.me.Settings, err = s.settingsFor(s.me)
 	if err != nil {
 		return err

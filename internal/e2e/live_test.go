@@ -42,7 +42,7 @@ func start(t *testing.T, args ...string) *live {
 func drive(t *testing.T, dir string, cmd *exec.Cmd) *live {
 	t.Helper()
 	l := &live{t: t, dir: dir, cmd: cmd, err: new(bytes.Buffer)}
-	l.cmd.Dir, l.cmd.Env, l.cmd.Stderr = l.dir, append(os.Environ(), "HOME="+l.dir, "TMPDIR="+l.dir), l.err
+	l.cmd.Dir, l.cmd.Env, l.cmd.Stderr = l.dir, append(os.Environ(), "HOME="+l.dir, "TMPDIR="+l.dir, "XDG_CONFIG_HOME="), l.err
 	var err error
 	if l.in, err = l.cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
@@ -322,10 +322,16 @@ func (l *live) until(what string, right func() bool) {
 // dial connects to one node.
 func (l *live) dial(node int) *client.Heap {
 	l.t.Helper()
-	c, err := client.Dial(l.t.Context(), l.do("nodes").Nodes[node].Address)
+	c, err := client.DialWith(l.t.Context(), l.do("nodes").Nodes[node].Address, client.Options{Token: l.generatedToken()})
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	l.t.Cleanup(func() { _ = c.Close() })
 	return c.Heap
+}
+
+// generatedToken returns the token that the cluster has generated if it cannot identify Unix users, and otherwise "".
+func (l *live) generatedToken() string {
+	text, _ := os.ReadFile(filepath.Join(l.dir, ".config", "dmalloc", "token"))
+	return strings.TrimSpace(string(text))
 }

@@ -124,7 +124,7 @@ func (p *proxy) run(site string, nodes ...string) {
 // cluster starts three nodes, and the proxy in front of them.
 func (p *proxy) cluster(site string) *live {
 	p.t.Helper()
-	l := start(p.t, "-n", "3", "--memory", "128MiB", "--public-url", p.url)
+	l := start(p.t, "-n", "3", "--memory", "128MiB", "--public-url", p.url, "--insecure")
 	var nodes []string
 	for _, n := range l.must("nodes").Nodes {
 		nodes = append(nodes, n.HTTP)

@@ -214,7 +214,7 @@ func testAreHiddenFromOtherUnixUsers(t *testing.T, sparse bool) {
 	if err := os.WriteFile(topology, []byte("graph { 0 -- 1 -- 2 }"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	h := host(t, topology, "--companies", "1", "--data", data)
+	h := host(t, topology, "--companies", "1", "--data", data, "--insecure") // which admits the other user
 	j := h.startProtected(sparse)
 	at := j.secret.String()
 

@@ -91,7 +91,7 @@ type Config struct {
 
 	Spill    string              // directory on every host that backs the heap's pages, so they need not fit in memory; empty: none
 	Certs    string              // directory with the nodes' certificates, at the same path on every host; empty: no TLS
-	Insecure bool                // allow non-loopback addresses without certificates
+	Insecure bool                // without Certs, allow non-loopback addresses; without Tokens too, admit every Unix user
 	Tokens   [][]byte            // from web.ReadTokens; they guard HTTP and, without Certs, every other port. Empty: no token is needed
 	Token    string              // the launcher's own token, which Tokens lists without scopes
 	Origins  []string            // sites whose pages may use documents

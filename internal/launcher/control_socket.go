@@ -36,6 +36,7 @@ func (d controlSockets) open(node message.NodeID, config string) {
 		AdvertiseHost: c.Advertise,
 		Certs:         c.Certs,
 		Tokens:        c.Tokens,
+		Insecure:      c.Insecure,
 	})
 }
 

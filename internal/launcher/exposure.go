@@ -37,6 +37,17 @@ func (c *NodeConfig) Guarded() error {
 	return own.checkExposure(c.Listen, c.HTTPListen)
 }
 
+// CheckProxy refuses public URLs for a node that has no credentials, unless Insecure is set. The node would refuse all of the
+// proxy's requests or, if the proxy runs as its user or as root, admit everybody who can reach the proxy.
+func (c *NodeConfig) CheckProxy() error {
+	if len(c.PublicURLs) == 0 || len(c.Tokens) > 0 || c.Certs != "" || c.Insecure {
+		return nil
+	}
+	return message.Errorf(message.InvalidArgument,
+		"refusing to serve %s without tokens: anyone who can reach the proxy could read and change all data; pass --token-file, or accept the risk with --insecure",
+		c.PublicURLs[0])
+}
+
 // Loopback returns an ExposureError for the first address that is not a loopback address. The only name that it accepts is localhost.
 // It resolves no names, because DNS is controlled by others and may change.
 func Loopback(addresses ...string) error {

@@ -19,9 +19,9 @@ type Port struct {
 	launcher  atomic.Pointer[Launcher] // nil until Serve is called
 }
 
-// Listen opens the port on loopback. It is called before Start, because nodes receive the address in their configuration. tokens
-// is Config.Tokens.
-func Listen(o client.Options, tokens [][]byte) (*Port, error) {
+// Listen opens the port on loopback. It is called before Start, because nodes receive the address in their configuration. guard
+// decides who may connect if o has no certificates.
+func Listen(o client.Options, guard *auth.Guard) (*Port, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, message.Errorf(message.Unavailable, "the launcher cannot listen on loopback: %v", err)
@@ -32,7 +32,7 @@ func Listen(o client.Options, tokens [][]byte) (*Port, error) {
 		Self:     client.LauncherID,
 		Listener: listener,
 		TLS:      o.LauncherTLS(),
-		Guard:    auth.NewGuard(tokens), // checks the clients' tokens, if there are any
+		Guard:    guard,
 		Realm:    transport.LauncherRealm,
 		Handle:   p.handle,
 	})

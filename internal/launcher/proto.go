@@ -38,7 +38,7 @@ type NodeConfig struct {
 	Memory   uint64   `json:"memory,omitempty"`   // the --memory of this start; 0 keeps the node's last one
 	Spill    string   `json:"spill,omitempty"`    // a directory for the heap's pages; empty: they are in memory
 	Certs    string   `json:"certs,omitempty"`    // directory with the node's certificate; empty: no TLS
-	Insecure bool     `json:"insecure,omitempty"` // allow non-loopback addresses without certificates
+	Insecure bool     `json:"insecure,omitempty"` // as in Config
 	Tokens   [][]byte `json:"tokens,omitempty"`   // as in Config
 	Origins  []string `json:"origins,omitempty"`  // sites whose pages may use documents
 

@@ -107,6 +107,9 @@ sed -i -e "s/^#DMALLOC_PEERS=.*/DMALLOC_PEERS=$own:7000/" -e "s/^#DMALLOC_HTTP=.
 ask() { setpriv --reuid dmalloc --regid dmalloc --clear-groups dmalloc shell --connect "$own:7000" -c "$1"; }
 start_service
 ask 'm 100 as greeting; w _ 5 hello' >/dev/null
+says '^hello$' "$(dmalloc shell --connect "$own:7000" -c 'r greeting 5')" "root's shell"
+out=$(setpriv --reuid nobody --regid nogroup --clear-groups dmalloc shell --connect "$own:7000" -c 'r greeting 5' 2>&1) && fail "another user is admitted"
+says 'another Unix user' "$out" "another user's shell"
 stop_service
 start_service
 says '^hello$' "$(ask 'r greeting 5')" "the restarted node"
@@ -116,7 +119,8 @@ find /var/lib/dmalloc -mindepth 1 -delete
 echo "a node joins by the private node.conf of an earlier package, after an upgrade"
 mkfifo "$log/in"
 # The pipe is opened last, so the output files exist by the time that this script has opened its other end.
-setpriv --reuid nobody --regid nogroup --clear-groups dmalloc up -q -n 3 -o json >"$log/out" 2>"$log/up" <"$log/in" &
+# Without credentials, the service joins only a cluster of its own user.
+setpriv --reuid dmalloc --regid dmalloc --clear-groups dmalloc up -q -n 3 -o json >"$log/out" 2>"$log/up" <"$log/in" &
 started+=($!)
 exec 3>"$log/in"
 answer() { # what the shell says to a command

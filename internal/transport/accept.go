@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/deadpeer"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -84,9 +85,7 @@ func (t *Transport) serve(raw net.Conn) {
 		queue:       newQueue(t.cfg.Limits.queueSize(h.class)),
 		address:     nc.RemoteAddr().String(),
 		credential:  h.credentials.name,
-	}
-	if c.class == classMessage {
-		c.user = t.localCaller(nc) // the peer's Unix user, if the kernel can tell
+		user:        h.credentials.user,
 	}
 	if tokenLifetime := h.credentials.valid; tokenLifetime != nil {
 		// That context ends when the peer's token is revoked, which must close the connection (AUTH4).
@@ -177,7 +176,8 @@ func (t *Transport) admitDialer(nc net.Conn) (hello, credentials, bool) {
 
 	creds, err := t.authenticate(nc, h)
 	if err != nil { // the peer has been told why
-		if message.CodeOf(err) == message.Forbidden {
+		// On loopback, a peer without a known user has closed its socket, as happens to those that dial a stalled node.
+		if message.CodeOf(err) == message.Forbidden && !errors.Is(err, auth.ErrUnknownUser) {
 			t.refused(nc, "", err) // only reports it to Config.Refused; "" means that no credential was accepted
 		}
 		t.count(hellosRefused)
@@ -255,6 +255,10 @@ func (t *Transport) answerHello(nc net.Conn, h hello, creds credentials) error {
 		class:       h.class,
 		cluster:     t.cfg.Cluster,
 		incarnation: t.cfg.Incarnation,
+	}
+
+	if t.cfg.Guard.OwnerOnly() {
+		own.class |= ownerOnly
 	}
 
 	var tokens []byte

@@ -1,26 +1,13 @@
 package transport
 
-import (
-	"net"
-
-	"dmalloc/internal/transport/auth"
-	"dmalloc/message"
-)
+import "dmalloc/message"
 
 // This file decides on whose behalf a request is made (TRANSPORT17). The result is a message.Caller, which is AdminCaller for
 // the cluster's administrator, a particular Unix user, or AnyCaller if the sender is not identified. A node states the caller in
 // the requests that it sends. A client's claim is not believed: its caller follows from its role or from its socket's owner.
 
 // hasCredentials reports whether peers must present a certificate or a token.
-func (t *Transport) hasCredentials() bool { return t.cfg.TLS != nil || t.cfg.Guard != nil }
-
-// localCaller identifies the peer of an accepted connection by its Unix user, unless the cluster has credentials.
-func (t *Transport) localCaller(nc net.Conn) message.Caller {
-	if t.hasCredentials() {
-		return message.AnyCaller
-	}
-	return auth.LocalCaller(nc)
-}
+func (t *Transport) hasCredentials() bool { return t.cfg.TLS != nil || t.cfg.Guard.HasTokens() }
 
 // callerOf returns the caller of a request that has arrived on c. role is that of the original sender.
 func (c *conn) callerOf(role Role, m *message.Message) message.Caller {

@@ -85,7 +85,8 @@
 //	TRANSPORT10 The hello of a Raft or bulk connection carries the cluster's format in place of the version.
 //	    A program that does not know that format refuses the connection, so it receives no log entries and no votes.
 //	TRANSPORT11 With Config.Guard, frames are exchanged only with this Unix user's processes on this machine and with peers
-//	    that prove a key (package auth), whichever side dialed. Authentication is part of the handshake of TRANSPORT3.
+//	    that prove a key (package auth), whichever side dialed. A Guard without tokens admits root instead of such peers, and a
+//	    client that has met one uses no listener of a third user. Authentication is part of the handshake of TRANSPORT3.
 //	TRANSPORT12 A peer whose token or certificate has a limited role is a client, whatever its hello claims, and receives no
 //	    tokens. Handle gets only those of its requests that Message.Needs allows, even if a node has relayed them.
 //	TRANSPORT13 After RequireCluster, a client sends no request to a node of another cluster.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -118,6 +119,9 @@ func refusalFrame(self message.NodeID, err *message.Error) *frame {
 func parseRefusal(f *frame) error {
 	if len(f.payload) == 0 || !message.Code(f.payload[0]).Valid() {
 		return malformed("the peer refused the connection without a reason")
+	}
+	if refusal := auth.OwnerRefusal(string(f.payload[1:])); refusal != nil {
+		return refusal
 	}
 	return message.Errorf(message.Code(f.payload[0]), "refused: %s", sanitize(f.payload[1:]))
 }

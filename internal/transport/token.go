@@ -20,7 +20,7 @@ import (
 //  3. The dialer proves that it has a key (the digest of a token), and the listener proves that it has the same key.
 //  4. The listener sends its hello.
 //
-// authenticate is the listener's side, and awaitHello the dialer's. A listener without a Guard skips steps 2 and 3. There are two
+// authenticate is the listener's side, and awaitHello the dialer's. A listener without tokens skips steps 2 and 3. There are two
 // additions for processes of the listener's own Unix user:
 //
 //   - A client can offer keys in its hello (keysOffered), so that its token's role limits its access.
@@ -60,14 +60,20 @@ type credentials struct {
 	sameUser bool            // it has full access, because it runs as this Unix user
 	name     string          // for Peer.Credential
 	valid    context.Context // ends when its token is revoked; nil if it needed none
+	user     message.Caller  // its Unix user, in a cluster without credentials, if the kernel can tell
 }
 
 // authenticate decides whether to admit the sender of a hello, and with which access.
 func (t *Transport) authenticate(nc net.Conn, h hello) (credentials, error) {
-	if t.cfg.Guard == nil { // no tokens: a certificate decides, and without TLS everybody has full access
+	if t.cfg.Guard.OwnerOnly() {
+		return t.admitOwner(nc)
+	}
+	if t.cfg.Guard == nil { // a certificate decides, and without TLS everybody has full access
 		c := credentials{access: t.certifiedAccess(nc)}
 		if secure, ok := nc.(tlsConn); ok {
 			c.name = auth.CertificateName(new(secure.ConnectionState()))
+		} else {
+			c.user = auth.LocalCaller(nc)
 		}
 		return c, nil
 	}
@@ -146,9 +152,8 @@ func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err 
 			return got, refusal
 		}
 		got.guarded = true
-	} else if err == nil && t.cfg.Guard != nil && !auth.SameUser(nc) {
-		// This side requires tokens, but the listener sent no challenge, and is not known to run as this Unix user.
-		return got, auth.ErrImpostor
+	} else if err == nil { // the listener has sent no challenge, so it has proved no key
+		err = t.checkListenerUser(nc, got.hello)
 	}
 
 	// Read the node's tokens, if it shares them.

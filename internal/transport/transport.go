@@ -138,8 +138,9 @@ type Transport struct {
 	handshakes auth.Pending               // accepted connections whose handshake is in progress
 	keys       atomic.Pointer[[]auth.Key] // the keys that this side can prove, besides those of the Guard
 
-	// Only a client uses these four.
+	// Only a client uses these.
 	onlyCluster atomic.Uint64            // the only cluster that it connects to; 0 means any
+	clusterUser atomic.Uint64            // the message.Caller who runs a cluster that admits only its owner (owner.go)
 	seeds       atomic.Pointer[[]string] // see SetSeeds; nil if there are none
 	inside      atomic.Bool              // some node has been reached at its own address, rather than through a seed
 

@@ -35,6 +35,7 @@ type Config struct {
 	AdvertiseHost string `json:"Called"` // the host to advertise if Listen is a wildcard address
 	Certs         string
 	Tokens        [][]byte // guard the port of mapd if there are no certificates; see package auth
+	Insecure      bool     // without Certs and Tokens, that port admits everybody, instead of only this Unix user and root
 	NodeState     string   `json:"Told"` // the node's latest peers and faults, as JSON; only a running mapd parses it
 	Frozen        bool     // injected fault: the machine is temporarily unreachable
 	Dead          bool     // injected fault: the machine has failed, so all pages are lost and nothing is saved

@@ -18,7 +18,7 @@
 //	WEB6  No input makes a handler panic. If one does panic, the response is 500 without a stack, and the panic is counted.
 //	WEB7  With Config.Tokens, a request without a token gets only /healthz and the static files, which are the same for every
 //	    cluster. It does not learn which other paths exist. If Config.TLS requires certificates, the server reads no HTTP from
-//	    a client that has none.
+//	    a client that has none. With neither, Config.OwnerOnly leaves only /healthz to Unix users other than this one and root.
 //	WEB8  A header, parameter or field that would affect the result is honored or refused, and never ignored.
 //	WEB9  A token with scopes may use only the routes that they cover. A route without a Scope accepts only unscoped tokens.
 //	WEB10 A route that changes something takes an Idempotency-Key, or gives the reason in Unkeyed.

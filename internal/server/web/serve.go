@@ -78,6 +78,9 @@ func (s *Server) serve(a *response, r *http.Request, token **credential) (*Route
 		return nil, s.allowPreflight(a, method)
 	}
 
+	if err := s.checkOwner(a, r); err != nil {
+		return nil, err
+	}
 	if err := s.checkCluster(r); err != nil {
 		return nil, err
 	}

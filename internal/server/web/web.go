@@ -101,6 +101,8 @@ type Config struct {
 	TLS      *tls.Config  // nil: plain HTTP
 	Tokens   [][]byte     // from ReadTokens; if there are any, a request must present one
 	Origins  []string     // sites whose pages may use documents; see ParseOrigin
+	// OwnerOnly admits only this process's Unix user and root, unless there are Tokens or TLS (WEB7).
+	OwnerOnly bool
 	// PublicURLs are the addresses at which a reverse proxy serves this cluster, such as https://heap.example. Requests may name
 	// their hosts, and their pages are the cluster's own.
 	PublicURLs []string

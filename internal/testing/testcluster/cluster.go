@@ -20,6 +20,7 @@ import (
 	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/memnet"
 	"dmalloc/internal/testing/slow"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -208,6 +209,8 @@ func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 		Supports:    c.Supports,
 		Incarnation: c.wipes[id],
 		Join:        c.wipes[id] > 0, // a node with a new disk joins the existing cluster instead of founding one
+
+		Insecure: c.Network != nil || !auth.IdentifiesUsers(), // a simulated connection has no Unix user
 	}
 	cfg.DiskSpace = func() (free, total uint64) {
 		if _, low := c.LowDisks.Load(id); low {

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"sync/atomic"
 
@@ -41,14 +42,67 @@ const (
 	ErrImpostor     Refusal = "the process at this address is not run by this Unix user and does not know the cluster's tokens; " +
 		"check the address, and start every node with the same --token-file"
 
+	// These three concern a cluster without tokens or certificates. A dialer shows at most 300 bytes of a refusal.
+	ErrOtherUser     Refusal = "this cluster belongs to another Unix user, and admits only that user and root; " + howToShare
+	ErrUnknownUser   Refusal = "this cluster admits only its own Unix user and root, and cannot tell who is connecting; " + howToShare
+	ErrOtherListener Refusal = "the process at this address is not run by the cluster's Unix user; check the address, " +
+		"and run all nodes as one user, or start them all with --token-file, --certs or --insecure"
+
+	howToShare = "other callers need a token or a certificate, so start the cluster with --token-file or --certs, " +
+		"or open it to everybody with --insecure"
 	howToSend = "set DMALLOC_TOKEN to a token without scopes (in Go: client.Options.Token)"
 )
 
 func (r Refusal) Error() string { return string(r) }
 func (r Refusal) Unwrap() error { return &message.Error{Code: message.Forbidden} }
 
+// OwnerRefusal returns the refusal of CheckOwner that has this text, or nil. It recognizes one that a node has sent.
+func OwnerRefusal(text string) error {
+	if r := Refusal(text); r == ErrOtherUser || r == ErrUnknownUser {
+		return r
+	}
+	return nil
+}
+
 // Guard decides which peers a listener admits. A nil Guard means that the port is open to all.
-type Guard struct{ list atomic.Pointer[[]Grant] }
+type Guard struct {
+	list      atomic.Pointer[[]Grant]
+	ownerOnly bool
+}
+
+// OrOwner returns the guard for a port without certificates. That is g if there are tokens. Otherwise it is a guard that admits only
+// this Unix user and root (AUTH5), unless the user has chosen --insecure.
+func (g *Guard) OrOwner(insecure bool) *Guard {
+	if g != nil || insecure {
+		return g
+	}
+	return &Guard{ownerOnly: true}
+}
+
+// OwnerOnly reports whether g has no tokens, and admits only this Unix user and root.
+func (g *Guard) OwnerOnly() bool { return g != nil && g.ownerOnly }
+
+// HasTokens reports whether g admits peers that prove a key.
+func (g *Guard) HasTokens() bool { return g != nil && !g.ownerOnly }
+
+// Trusts reports whether the peer of c needs no key.
+func (g *Guard) Trusts(c net.Conn) bool {
+	if g.OwnerOnly() {
+		return CheckOwner(LocalCaller(c)) == nil
+	}
+	return g == nil || SameUser(c)
+}
+
+// CheckListener returns the reason why a dialer must not use a listener that has proved no key, or nil.
+func (g *Guard) CheckListener(c net.Conn) error {
+	switch {
+	case g.Trusts(c):
+		return nil
+	case g.OwnerOnly():
+		return ErrOtherListener
+	}
+	return ErrImpostor
+}
 
 // Grant is one token of a Guard.
 type Grant struct {
@@ -95,9 +149,9 @@ func NewGuard(tokens [][]byte) *Guard {
 }
 
 // Replace changes the list of tokens, and revokes the grants of those that are no longer in it. Calls must not overlap. It does
-// nothing on a nil Guard, which stays open to all.
+// nothing on a nil Guard, which stays open to all, or on one that admits only its owner.
 func (g *Guard) Replace(tokens [][]byte) {
-	if g == nil {
+	if g == nil || g.ownerOnly {
 		return
 	}
 	known := map[string]Grant{}

@@ -68,14 +68,15 @@ type diagReply struct {
 	UID, Inode                        uint32
 }
 
-const (
-	noCookie       = ^uint32(0) // INET_DIAG_NOCOOKIE: look the socket up by its addresses alone
-	tcpEstablished = 1          // TCP_ESTABLISHED
-)
+const noCookie = ^uint32(0) // INET_DIAG_NOCOOKIE: look the socket up by its addresses alone
+
+// connectedStates has a bit for each TCP state in which a socket is connected. That includes the states after one side has shut
+// down its writing half, as `nc -N` does once it has sent a request.
+const connectedStates uint32 = 1<<unix.BPF_TCP_ESTABLISHED | 1<<unix.BPF_TCP_FIN_WAIT1 | 1<<unix.BPF_TCP_FIN_WAIT2 | 1<<unix.BPF_TCP_CLOSE_WAIT
 
 // socketOwner asks the kernel for the owner of the socket that is bound to src and connected to dst.
 func socketOwner(src, dst *net.TCPAddr) (uid uint32, ok bool) {
-	q := diagRequest{Family: unix.AF_INET6, Protocol: unix.IPPROTO_TCP, States: 1 << tcpEstablished}
+	q := diagRequest{Family: unix.AF_INET6, Protocol: unix.IPPROTO_TCP, States: connectedStates}
 	q.Header = unix.NlMsghdr{Len: uint32(binary.Size(q)), Type: unix.SOCK_DIAG_BY_FAMILY, Flags: unix.NLM_F_REQUEST}
 
 	from := src.AddrPort().Addr().Unmap()
@@ -93,9 +94,9 @@ func socketOwner(src, dst *net.TCPAddr) (uid uint32, ok bool) {
 	r, err := query(q)
 	answered := err == nil && r.Header.Type == unix.SOCK_DIAG_BY_FAMILY
 
-	// Trust only an open, established socket (AUTH3). If the connection is not found, the kernel returns any listener on src
+	// Trust only an open, connected socket (AUTH3). If the connection is not found, the kernel returns any listener on src
 	// instead. And for a socket that its process has closed, the kernel may report uid 0.
-	isOpen := r.State == tcpEstablished && r.Inode != 0
+	isOpen := connectedStates&(1<<r.State) != 0 && r.Inode != 0
 	return r.UID, answered && isOpen
 }
 

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"dmalloc/internal/transport/auth"
 )
 
 // Conditions are the times that an Injector adds, or that it has measured.
@@ -93,7 +95,10 @@ func (in *Injector) listen(serve func(net.Conn)) (string, error) {
 			}
 			in.tasks.Go(func() {
 				defer c.Close()
-				serve(c)
+				// A cluster takes what a proxy forwards for this user's requests.
+				if auth.CheckOwner(auth.LocalCaller(c)) != auth.ErrOtherUser {
+					serve(c)
+				}
 			})
 		}
 	})

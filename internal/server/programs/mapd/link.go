@@ -90,8 +90,8 @@ func (w *worker) checkHello(c net.Conn, h hello) error {
 
 // greet is the dialer's side of the handshake. It returns the listener's hello.
 //
-// A cluster that uses tokens instead of certificates has a w.guard. A listener then challenges the dialer to prove that it knows
-// a key, unless both run as the same user on one machine.
+// Without certificates, a listener challenges a dialer that w.guard does not trust to prove that it knows a key. In a cluster
+// without tokens, nobody can.
 func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
 	deadlineErr := c.SetDeadline(time.Now().Add(handshakeTimeout))
 	writeErr := binary.Write(c, order, own)
@@ -106,8 +106,8 @@ func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
 		if err = auth.Prove(c, w.guard.Keys(), h.Session, own.binding()); err == nil {
 			err = binary.Read(c, order, &h)
 		}
-	case w.guard != nil && !auth.SameUser(c): // the listener sent no challenge, so it has proved no key
-		err = auth.ErrImpostor
+	default: // the listener sent no challenge, so it has proved no key
+		err = w.guard.CheckListener(c)
 	}
 	if err != nil {
 		return h, err
@@ -126,7 +126,7 @@ func (w *worker) admit(c net.Conn) (h hello, err error) {
 		return h, err
 	}
 
-	if w.guard != nil && !auth.SameUser(c) {
+	if !w.guard.Trusts(c) {
 		challenge := hello{Magic: challengeMagic, Session: auth.NewChallenge()}
 		if err := binary.Write(c, order, challenge); err != nil {
 			return h, err

@@ -21,6 +21,28 @@ func workerWithToken(node message.NodeID, token string) *worker {
 	return w
 }
 
+// AUTH5. A pipe has no Unix user, so it is not the owner's.
+func TestWorkersWithoutTokensAdmitOnlyTheirUser(t *testing.T) {
+	for guarded, want := range map[string]error{"listener": auth.ErrNoToken, "dialer": auth.ErrOtherListener} {
+		workers := map[string]*worker{"dialer": workerWithToken(0, ""), "listener": workerWithToken(1, "")}
+		const insecure = false
+		workers[guarded].guard = auth.NewGuard(nil).OrOwner(insecure)
+
+		near, far := net.Pipe()
+		admitted := make(chan error, 1)
+		go func() {
+			_, err := workers["listener"].admit(far)
+			admitted <- err
+		}()
+		_, err := workers["dialer"].greet(near, workers["dialer"].hello(1, true))
+		_ = near.Close()
+
+		if refusal := <-admitted; !errors.Is(err, want) || (guarded == "listener" && refusal == nil) {
+			t.Errorf("with a guarded %s, the dialer got %v and the listener %v; want %v", guarded, err, refusal, want)
+		}
+	}
+}
+
 // A pipe has no Unix user, so each side takes the other for another machine.
 func TestPeersNeedAToken(t *testing.T) {
 	for _, c := range []struct {

@@ -223,6 +223,7 @@ func (k *supervisor) watch() error {
 // needsRestart reports whether a setting has changed that a worker reads only when it starts.
 func needsRestart(old, next *ctlsock.Config) bool {
 	return next.Certs != old.Certs ||
+		next.Insecure != old.Insecure ||
 		next.AdvertiseHost != old.AdvertiseHost ||
 		!reflect.DeepEqual(next.Tokens, old.Tokens)
 }

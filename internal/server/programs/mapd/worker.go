@@ -55,7 +55,7 @@ type worker struct {
 
 	// The cluster, and the workers of other nodes.
 	certs   *certs.Config
-	guard   *auth.Guard  // authenticates other workers by token; nil with certificates, and without tokens
+	guard   *auth.Guard  // authenticates other workers by token or Unix user; nil with certificates, and if all are admitted
 	pending auth.Pending // connections of other workers that have not completed their handshake
 	cluster *cluster     // sends requests to the nodes
 	links   links        // the connections to other workers
@@ -92,7 +92,7 @@ func Work() (err error) {
 			return err
 		}
 	} else {
-		w.guard = auth.NewGuard(cfg.Tokens)
+		w.guard = auth.NewGuard(cfg.Tokens).OrOwner(cfg.Insecure)
 	}
 
 	// Open the descriptors that the supervisor has passed.
