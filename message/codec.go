@@ -24,7 +24,7 @@ func (o Op) DataLimit() int {
 	if o == CHANGE || o == PREPARE || o == LOOK {
 		return MaxPartBytes
 	}
-	if o == READ { // the reply to a catch-up read has up to MaxTxBytes of memory, with item headers and doubts
+	if o == OK { // the reply to a catch-up read has up to MaxTxBytes of memory, with item headers and doubts
 		return MaxTxBytes + MaxData
 	}
 	return MaxData
