@@ -25,6 +25,7 @@ var companyStories = []story{
 	{name: "leases", play: freezeWithLeases},
 	{name: "write-back", play: writeBackDocuments, since: 5},
 	{name: "move", play: moveKeysOut, since: 6},
+	{name: "locks", play: expireLocks, since: 6},
 	{name: "compaction", play: compactValues, since: 8},
 	{name: "reserve", play: exceedReserve, since: 6, large: true},
 	{name: "parts", play: exceedPartSize, since: 7, large: true},
@@ -159,9 +160,28 @@ func bringBack(name string, size int) message.Message {
 	return change(setKey(key(name), size), placementRecord(slots.Returning))
 }
 
+func lockKey(name string) []byte {
+	return fmt.Appendf([]byte(message.LockTable), "%c%s", message.TableKeys, name)
+}
+
 func takeLock(name string) message.Message {
-	lock := fmt.Appendf([]byte(message.LockTable), "%c%s", message.TableKeys, name)
-	return change(checkKey(lock, 0), setKey(lock, 20))
+	return change(checkKey(lockKey(name), 0), setKey(lockKey(name), 20))
+}
+
+// expireLocks acquires a lock before and after its deadline, which up to format 9 is a time on the wall clock.
+func expireLocks(s *script) {
+	s.beginCompany(64 * kib)
+	set := setKey(lockKey("a"), 20)
+	set.TTL = 30_000
+	take := change(checkKey(set.Key, 0), set)
+
+	s.send(take)
+	s.send(change(message.Item{Kind: message.ExtendKey, Key: set.Key, TTL: 45_000}))
+	s.send(take)
+	s.snapshot()
+	s.idle(1)
+	s.send(take)
+	s.checksum()
 }
 
 // addKeys tries to add n keys that cost far more than their values.
