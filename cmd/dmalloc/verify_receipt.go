@@ -87,6 +87,11 @@ func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult
 			return p, nil, err
 		}
 	}
+	if p.Unproved > 0 { // otherwise a file with additions would pass as the one that was written
+		return p, nil, message.Errorf(message.Broken,
+			"the receipt is valid, but it covers only %s, and proves nothing about the other %s; pass only that part with --data",
+			p.Data, plural.Count(p.Unproved, "byte"))
+	}
 	p.fill(shown)
 	return p, shown, nil
 }
@@ -178,10 +183,6 @@ func (p receiptResult) text(r *translog.Receipt) string {
 			fmt.Fprintf(&b, ", which matches %s", p.Data)
 		}
 		fmt.Fprintln(&b)
-		if p.Unproved > 0 {
-			fmt.Fprintf(&b, "warning: the receipt covers only that part of the file, and proves nothing about the other %s\n",
-				plural.Count(p.Unproved, "byte"))
-		}
 	}
 
 	fmt.Fprintf(&b, "cluster %s; the key file lists %s, and any %d of them can sign a valid receipt, even if they do not own the company\n",
