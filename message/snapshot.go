@@ -131,7 +131,7 @@ type Restore struct {
 	MinGeneration uint64 `json:"min_generation,omitempty"`
 	// Undo is a snapshot of the heap just before the restore. It is added to the list if and only if the restore takes place.
 	Undo *Snapshot `json:"undo,omitempty"`
-	// RegisterTS is the timestamp with which the client then writes the snapshot's registers; 0 if it has none.
+	// RegisterTS is the timestamp with which the client then restores the registers; 0 if there are none to restore.
 	RegisterTS uint64 `json:"register_ts,omitempty"`
 }
 
@@ -200,7 +200,8 @@ type SnapshotRecord struct {
 	MoreNames bool `json:"more_names,omitempty"`
 	// Incomplete is set if companies were left out.
 	Incomplete bool `json:"incomplete,omitempty"`
-	// Registers is nil if the snapshot has none, as always before format 6.
+	// Registers is nil if the snapshot does not say which registers existed, so that a restore leaves them alone. That is so if
+	// they were left out, and always before format 6. Before format 10, nil also stood for an empty set.
 	Registers *RegisterSet `json:"registers,omitempty"`
 }
 

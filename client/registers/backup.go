@@ -26,8 +26,8 @@ const (
 )
 
 // Addresses returns, in order, the address of every user register of which a write completed before the call. It may also
-// return registers that have no value yet. It asks enough replicas of each shard to intersect every write quorum, and does
-// not wait for the others. If too few answer, it returns what they listed, with Unavailable.
+// return registers that have no value yet, or are erased. It asks enough replicas of each shard to intersect every write
+// quorum, and does not wait for the others. If too few answer, it returns what they listed, with Unavailable.
 func Addresses(ctx context.Context, rc RegisterClient) ([]uint64, error) {
 	for try := 1; ; try++ {
 		d, err := rc.backend.Decided(ctx)
@@ -153,7 +153,8 @@ func (rc RegisterClient) listMember(ctx context.Context, member message.Member, 
 	}
 }
 
-// ReadQuorum is ReadRegister, except that a majority suffices under `--acks all` too, as it does for the rest of a snapshot.
+// ReadQuorum is Read for a user's register, except that a majority suffices under `--acks all` too, as it does for the rest of a
+// snapshot.
 func ReadQuorum(ctx context.Context, rc RegisterClient, address uint64) (Register, error) {
 	return rc.readQuorum(ctx, message.RegisterID{Address: address})
 }

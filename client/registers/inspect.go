@@ -13,17 +13,22 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
 // RegisterAt returns one node's copy of a register, which may be older than what ReadRegister returns. NotWritten means that
 // the node has no copy, and NoSuchNode that there is no such node.
 func (rc RegisterClient) RegisterAt(ctx context.Context, node message.NodeID, address uint64) (Register, error) {
+	id := message.RegisterID{Address: address}
 	m := message.New(message.REGGET)
-	m.SetRegister(message.RegisterID{Address: address})
+	m.SetRegister(id)
 	a, err := rc.askNode(ctx, node, m)
 	if err != nil {
 		return Register{}, err
+	}
+	if registers.IsErased(id, a.Data) {
+		return Register{}, erasedError(id)
 	}
 	return Register{Address: address, Value: a.Data, Tag: a.Tag()}, nil
 }
@@ -43,14 +48,15 @@ func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID,
 		}
 
 		var rows []struct {
-			Space message.Space `json:"space"`
+			Space  message.Space `json:"space"`
+			Erased bool          `json:"erased"`
 			Entry
 		}
 		if err := json.Unmarshal(a.Data, &rows); err != nil {
 			return nil, fmt.Errorf("decode the register list of node %s: %w", node, err)
 		}
 		for _, r := range rows {
-			if r.Space == message.UserSpace {
+			if r.Space == message.UserSpace && !r.Erased {
 				all = append(all, r.Entry)
 			}
 		}

@@ -80,12 +80,17 @@ func (rc RegisterClient) placement() *ring.Placement {
 // ReadRegister reads the register with the given address. Registers are cells outside the heap that need no leader: they are
 // available while a majority of their replicas answers. The read is linearizable: it returns the value of the last write
 // that completed before it began, or of a concurrent write. The caller owns the value. NotWritten means that the register
-// was never written.
+// was never written, or that a restore has undone all its writes.
 func (rc RegisterClient) ReadRegister(ctx context.Context, address uint64) (Register, error) {
-	return Read(ctx, rc, message.RegisterID{Address: address})
+	r, err := Read(ctx, rc, message.RegisterID{Address: address})
+	if err != nil {
+		return Register{}, err
+	}
+	return r, nil
 }
 
-// Read is ReadRegister for a register in any space, such as that of job modules.
+// Read is ReadRegister for a register in any space, such as that of job modules. If the register is erased, it returns the tag
+// of the erasure together with NotWritten, because the next write must exceed that tag.
 func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Register, error) {
 	if rc.backend.Directory().Settings.Signed {
 		return rc.readSigned(ctx, id)
@@ -127,16 +132,28 @@ func (rc RegisterClient) finishRead(id message.RegisterID, got Register) (Regist
 	if got.Tag.IsZero() {
 		return Register{}, message.Errorf(message.NotWritten, "%s has never been written", id)
 	}
+	if registers.IsErased(id, got.Value) {
+		return Register{Address: id.Address, Tag: got.Tag}, erasedError(id)
+	}
 	return got, nil
+}
+
+func erasedError(id message.RegisterID) error {
+	return message.Errorf(message.NotWritten, "%s has no value: a restore has undone its writes", id)
 }
 
 // WriteRegister writes a value to a register and returns the value's tag. The limit is message.MaxData bytes, or
 // message.MaxSigned if registers are signed. The caller must not modify value during the call.
 //
-// InvalidArgument means that the value is too long, and Forbidden that this client is read-only or its key is blocked.
-// The text of any other error says whether the write may still take effect.
+// InvalidArgument means that the value is too long, or is the one that marks an erased register. Forbidden means that this
+// client is read-only or its key is blocked. The text of any other error says whether the write may still take effect.
 func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error) {
 	id := message.RegisterID{Address: address}
+	if registers.IsErased(id, value) {
+		return message.Tag{}, message.Errorf(message.InvalidArgument,
+			"the value for %s is reserved, because it marks an erased register; nothing was changed; write another value", id)
+	}
+
 	// Two cases go to Write despite a key. A value that is too long gets its error there. And a signed tag is certified for one
 	// writer, so a retry by another process could not reuse it.
 	idempotent := rc.backend.Key() != nil && len(value) <= message.MaxData && !rc.backend.Directory().Settings.Signed

@@ -51,11 +51,22 @@ func (sc SnapshotClient) addToList(ctx context.Context, op message.Op, change an
 	return err
 }
 
-// DropSnapshot removes a snapshot. The nodes then delete the chunks that no other snapshot needs.
+// DropSnapshot removes a snapshot. The nodes then delete the chunks that no other snapshot needs. Busy means that it is the
+// undo snapshot of a restore that has not finished.
 func (sc SnapshotClient) DropSnapshot(ctx context.Context, id string) error {
 	m := message.New(message.FORGET) // removes the snapshot from the directory's list
 	m.Data = []byte(id)
-	return idempotency.Once(ctx, sc.backend, message.FORGET, func(b Backend) error { return b.Commit(ctx, m) })
+	return idempotency.Once(ctx, sc.backend, message.FORGET, func(b Backend) error {
+		d, err := b.Decided(ctx)
+		if err != nil {
+			return err
+		}
+		if r := d.Restoring; r != nil && r.Undo.ID == id {
+			return message.Errorf(message.Busy, "snapshot %.8s is needed until the registers of snapshot %.8s are restored; "+
+				"nothing was changed; run `status` to check on that restore", id, r.Undo.Undoes)
+		}
+		return b.Commit(ctx, m)
+	})
 }
 
 // Past opens a snapshot for reading. The reader fetches chunks from the nodes on demand, until ctx ends.

@@ -20,7 +20,7 @@ type Backend interface {
 	// RegisterAddresses lists, in order, every register that has been written, and possibly some that are being written.
 	// With Unavailable, it returns those that it found.
 	RegisterAddresses(ctx context.Context) ([]uint64, error)
-	// ReadQuorum reads a register linearizably.
+	// ReadQuorum reads a register linearizably. With NotWritten, it returns the tag of an erased register.
 	ReadQuorum(ctx context.Context, address uint64) ([]byte, message.Tag, error)
 	// Overwrite writes a register under the given tag.
 	Overwrite(ctx context.Context, address uint64, tag message.Tag, value []byte) error

@@ -24,7 +24,7 @@ import (
 
 // This file takes a snapshot. The steps are those of the package comment:
 //
-//	create
+//	create, tryCreate
 //	  captureRegisters     reads the registers, and uploads them to one node (registers.go)
 //	  cut, tryCut          takes the cut, and retries if a freeze has not lasted
 //	    broadcastStep      SNAP hold: freezes every company
@@ -85,9 +85,25 @@ func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without .
 	return idempotency.Decide(ctx, sc.backend, message.KEEP, run, resume)
 }
 
-// create takes a snapshot, in the steps that the package comment lists. row is its entry for the directory's list, with the
-// fields that the caller knows. persist fills in the others.
+// create calls tryCreate, and repeats that if the registers have to be captured again.
 func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (CreateResult, error) {
+	for try := 1; ; try++ {
+		r, err := sc.tryCreate(ctx, row, without...)
+		if !errors.As(err, new(unusableRegisters)) || try == maxCutAttempts {
+			return r, err
+		}
+	}
+}
+
+// unusableRegisters means that a restore has outdated the captured registers, or that their node has lost them. Its code is Stale,
+// so a restore makes another attempt too.
+type unusableRegisters struct{ error }
+
+func (e unusableRegisters) Unwrap() error { return e.error }
+
+// tryCreate takes a snapshot, in the steps that the package comment lists. row is its entry for the directory's list, with the
+// fields that the caller knows. persist fills in the others.
+func (sc SnapshotClient) tryCreate(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (CreateResult, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return CreateResult{}, err
 	}
@@ -129,6 +145,9 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	}
 	if err == nil && registersErr != nil {
 		err = fmt.Errorf("%w; to leave them out, run `snap --without registers`", registersErr)
+	}
+	if err == nil && registers.set != nil && registers.fence != s.dir.Fence() {
+		err = unusableRegisters{message.Errorf(message.Stale, "a restore committed while the registers were being read; try again")}
 	}
 
 	if err == nil {
@@ -556,8 +575,13 @@ func (sc SnapshotClient) persist(
 func (sc SnapshotClient) storeManifest(ctx context.Context, s consistentCut, p image.Piece) error {
 	// The node that has the uploaded registers gets the manifest first, because only then can other nodes fetch them from it.
 	if s.registers.set != nil {
-		if err := s.registers.upload.storeManifest(p); err != nil {
-			return fmt.Errorf("node %s did not store the registers: %w", s.registers.upload.node, err)
+		node := s.registers.upload.node
+		err := s.registers.upload.storeManifest(p)
+		if code := message.CodeOf(err); err != nil && (ctx.Err() != nil || code == message.OutOfMemory || code == message.Forbidden) {
+			return fmt.Errorf("node %s did not store the registers: %w", node, err)
+		}
+		if err != nil { // the node has failed since the upload, or has replaced its store
+			return unusableRegisters{message.Errorf(message.Stale, "node %s did not store the registers: %v", node, err)}
 		}
 	}
 	underReplicated := sc.broadcastManifest(ctx, s, p.Body)

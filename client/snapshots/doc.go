@@ -22,7 +22,8 @@
 //
 // The client chooses each company's founders (initial replicas) among the nodes that have its image. It then freezes all
 // companies, takes an undo snapshot, and commits one RESTORE entry in the directory. That entry starts a new generation of every
-// company. Last, the client and the directory's leader both write the snapshot's registers, under tags that follow from that entry.
+// company. Last, the client and the directory's leader both write the snapshot's registers and erase the others, under tags that
+// follow from that entry.
 //
 // # Terms
 //

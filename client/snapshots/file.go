@@ -36,6 +36,8 @@ type File struct {
 	Bytes  uint64 `json:"bytes"`           // size of the file
 	Pieces int    `json:"pieces"`          // the number of chunks in the file
 	Known  bool   `json:"known,omitempty"` // the cluster already had the snapshot
+	// HasRegisters is false if the snapshot was taken without the registers, so that restoring it leaves them alone.
+	HasRegisters bool `json:"has_registers,omitempty"`
 	// TableCount is set only by an import.
 	message.TableCount
 }
@@ -99,6 +101,7 @@ func (sc SnapshotClient) SaveSnapshot(
 	}
 	f.Bytes = out.Bytes()
 	f.Pieces = out.Pieces()
+	f.HasRegisters = p.Record.Registers != nil
 	return f, err
 }
 
@@ -216,6 +219,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	f.ID = file.ID.String()
 	f.Bytes = file.Bytes
 	f.Pieces = file.Pieces
+	f.HasRegisters = file.Record.Registers != nil
 	f.TableCount = message.CountTables(file.Record.Tables)
 	if file.Base != nil {
 		f.Since = file.Base.String()

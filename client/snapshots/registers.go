@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/sys/wait"
@@ -25,6 +27,10 @@ import (
 // restore must therefore write the old values under tags that exceed all present ones. It reads all registers for the undo
 // snapshot anyway (prepareRegisters), and puts a timestamp far above theirs into its plan (Restore.RegisterTS). Once the plan is
 // committed, RestoreRegisters writes the values with that timestamp.
+//
+// It also erases the registers that only the undo snapshot has, by writing a tombstone to them. The two snapshots alone determine
+// all these writes. An attempt that listed the current registers instead could run late, and erase one that was first written
+// after the restore.
 
 // Registers stands for the registers among the companies that SnapWithout omits.
 const Registers message.CompanyID = math.MaxUint32
@@ -44,12 +50,14 @@ const (
 	restoreLead = 1_000_000_000
 )
 
-// capturedRegisters are the registers of a snapshot that is being taken. The zero value has none.
+// capturedRegisters are the registers of a snapshot that is being taken. The zero value leaves them out.
 type capturedRegisters struct {
-	set    *message.RegisterSet // their description for the manifest; nil if there are none
-	upload *uploader            // keeps the chunks on one node until that node has the manifest
-	maxTS  uint64               // the greatest timestamp of their tags
-	unused bool                 // they have no quorum, but neither the directory nor a reachable node knows of any written register
+	set       *message.RegisterSet // their description for the manifest; nil if they are left out
+	upload    *uploader            // keeps the chunks on one node until that node has the manifest
+	maxTS     uint64               // the greatest timestamp of their tags, and of the tags of erased registers
+	addresses []uint64             // of those that have a value, in order
+	fence     uint64               // Directory.Fence before they were read; a restore since then has made them outdated
+	unused    bool                 // they have no quorum, but neither the directory nor a reachable node knows of any written register
 }
 
 func (c capturedRegisters) close() {
@@ -68,11 +76,18 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 		return c, explainFreezeTimeout(ctx, err, sc.freezeSlack())
 	}
 
+	if err := sc.catchUpWithRestore(ctx, d); err != nil {
+		return c, unreadable(err)
+	}
+
 	addresses, err := sc.backend.RegisterAddresses(ctx)
-	if err != nil || len(addresses) == 0 { // without an error, there are simply no registers to capture
+	if err != nil {
 		// If the list has no quorum and no register is known to be written, the caller may go on without the registers.
 		c.unused = message.CodeOf(err) == message.Unavailable && len(addresses) == 0 && d.RegistersUnused()
 		return c, unreadable(err)
+	}
+	if len(addresses) == 0 && d.Format() < registers.FirstErasingFormat { // older nodes would miscount the copies of an empty set
+		return c, nil
 	}
 
 	nodes := ring.SnapshotNodes(d, message.RegisterPart)
@@ -86,6 +101,7 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 		for _, n := range nodes { // one may be down, or have a full disk
 			c, err = sc.uploadRegisters(ctx, n, addresses)
 			if err == nil || ctx.Err() != nil {
+				c.fence = d.Fence()
 				return c, err
 			}
 			if message.CodeOf(err) == message.Forbidden || errors.As(err, new(unreadableRegisters)) { // another node would not help
@@ -97,6 +113,19 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 			return c, fmt.Errorf("none of nodes %s stored the registers: %w", rpc.NodeList(nodes), err)
 		}
 	}
+}
+
+// catchUpWithRestore writes the registers of an unfinished restore, so that they belong to the same state as the heap. Signed
+// registers do not allow that. A restore whose snapshots are lost is skipped, because it must not prevent the next one.
+func (sc SnapshotClient) catchUpWithRestore(ctx context.Context, d *message.Directory) error {
+	if d.Restoring == nil || !directory.FinishesRestores(d) {
+		return nil
+	}
+	err := sc.writeRegisters(ctx, *d.Restoring)
+	if code := message.CodeOf(err); code == message.Missing || code == message.Corrupt {
+		return nil
+	}
+	return err
 }
 
 // unreadableRegisters is a failure to read the registers, as opposed to one to store them.
@@ -133,11 +162,13 @@ func (sc SnapshotClient) uploadRegisters(
 	out := past.NewRegisterWriter(u) // packs the registers into chunks, and passes those to the uploader
 	for batch := range slices.Chunk(addresses, registersInFlight) {
 		values := make([][]byte, len(batch))
+		hasValue := make([]bool, len(batch))
 		tags := make([]message.Tag, len(batch))
 		err := eachRegister(ctx, len(batch), func(ctx context.Context, i int) (err error) {
 			values[i], tags[i], err = sc.backend.ReadQuorum(ctx, batch[i])
+			hasValue[i] = err == nil
 			if message.CodeOf(err) == message.NotWritten {
-				return nil // its first write has not reached a quorum
+				return nil // it is erased, or its first write has not reached a quorum
 			}
 			return err
 		})
@@ -145,10 +176,11 @@ func (sc SnapshotClient) uploadRegisters(
 			return c, unreadable(err)
 		}
 		for i, tag := range tags {
-			if tag.IsZero() { // the register has no value
+			c.maxTS = max(c.maxTS, tag.TS)
+			if !hasValue[i] {
 				continue
 			}
-			c.maxTS = max(c.maxTS, tag.TS)
+			c.addresses = append(c.addresses, batch[i])
 			if err := out.Add(past.Register{Address: batch[i], Value: values[i]}); err != nil {
 				return c, err
 			}
@@ -195,10 +227,12 @@ func (sc SnapshotClient) prepareRegisters(
 		return c, nil
 	}
 
+	var restored []uint64 // the addresses in the snapshot
 	for r, err := range heap.Registers() {
 		if err != nil {
 			return c, err
 		}
+		restored = append(restored, r.Address)
 		if d.Settings.Signed && len(r.Value) > message.MaxSigned {
 			return c, message.Errorf(message.InvalidArgument, "register %d of the snapshot is %s, but the limit for signed registers is %s; nothing was changed; restore it in a cluster without signed registers",
 				r.Address, message.SizeText(uint64(len(r.Value))), message.SizeText(message.MaxSigned))
@@ -206,8 +240,15 @@ func (sc SnapshotClient) prepareRegisters(
 	}
 
 	c, err = sc.captureRegisters(ctx)
+	if c.unused && len(restored) == 0 { // there is nothing to write or to erase, so no quorum is needed
+		return c, nil
+	}
 	if err != nil {
 		return c, fmt.Errorf("%w; the restore has changed nothing", err)
+	}
+	if err := checkErasable(d, c.addresses, restored); err != nil {
+		c.close()
+		return capturedRegisters{}, err
 	}
 	if d.Restoring != nil { // the writes of that restore may still arrive
 		c.maxTS = max(c.maxTS, d.Restoring.RegisterTS)
@@ -219,10 +260,25 @@ func (sc SnapshotClient) prepareRegisters(
 	return c, nil
 }
 
+// checkErasable refuses a restore that must erase a register while nodes of the previous release may run. They would serve the
+// tombstone as a value. current and restored are the sorted addresses of the registers before and after the restore.
+func checkErasable(d *message.Directory, current, restored []uint64) error {
+	if d.Format() >= registers.FirstErasingFormat {
+		return nil
+	}
+	for _, address := range current {
+		if _, found := slices.BinarySearch(restored, address); !found {
+			return message.Errorf(message.Unsupported, "register %d is not in the snapshot, and a cluster of data format %d cannot erase it; "+
+				"nothing was changed; finish the rolling upgrade, or run `upgrade`", address, d.Format())
+		}
+	}
+	return nil
+}
+
 // RestoreRegisters writes the registers of a restore that the directory has committed. Their tags follow from the plan, so
 // any number of attempts may run, and a late one does not overwrite what was written after the restore.
 func RestoreRegisters(ctx context.Context, sc SnapshotClient, plan message.Restore) error {
-	if plan.RegisterTS == 0 { // the snapshot has no registers
+	if plan.RegisterTS == 0 { // there are no registers to restore
 		return nil
 	}
 	d := sc.backend.Directory()
@@ -245,7 +301,7 @@ func finishAdvice(d *message.Directory, id string) string {
 	return fmt.Sprintf("run `snap restore %.8s` again to restore the registers", id)
 }
 
-// writeRegisters writes the registers of the restored snapshot in batches.
+// writeRegisters makes the writes of a restore in batches.
 func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restore) error {
 	undo, err := parseID(plan.Undo.ID)
 	if err != nil {
@@ -255,9 +311,13 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 	if err != nil {
 		return err
 	}
+	before, err := sc.openUndo(ctx, plan)
+	if err != nil {
+		return err
+	}
 
 	// Every attempt computes the same tags: the plan's timestamp, a writer ID that is taken from the hash of the undo snapshot
-	// and so is unique to this restore, and the register's position in the snapshot.
+	// and so is unique to this restore, and the position of the write in the sequence.
 	writer := message.ClientID(undo[:len(message.ClientID{})])
 	var batch []past.Register
 	written := uint64(0)
@@ -274,7 +334,7 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 		return err
 	}
 
-	for r, err := range heap.Registers() {
+	for r, err := range restoreWrites(heap, before) {
 		if err != nil {
 			return err
 		}
@@ -286,6 +346,36 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 		}
 	}
 	return cmp.Or(flush(), sc.checkLatest(ctx, plan)) // flush checks before its writes, so check again after the last ones
+}
+
+// openUndo opens the undo snapshot of a restore, which determines the registers to erase. It returns nil if none can be erased.
+// Only a client of the previous release causes that, by restoring in format 9 or by removing the undo snapshot too early.
+func (sc SnapshotClient) openUndo(ctx context.Context, plan message.Restore) (*past.Heap, error) {
+	d, err := sc.backend.Decided(ctx)
+	if err != nil || d.Format() < registers.FirstErasingFormat || !isListed(d.Snapshots, plan.Undo.ID) {
+		return nil, err
+	}
+	return sc.Past(ctx, plan.Undo.ID)
+}
+
+// restoreWrites lists the registers of the restored snapshot, and then a tombstone for each that only the undo snapshot has. undo
+// may be nil.
+func restoreWrites(restored, undo *past.Heap) iter.Seq2[past.Register, error] {
+	return func(yield func(past.Register, error) bool) {
+		for r, err := range restored.Registers() {
+			if !yield(r, err) {
+				return
+			}
+		}
+		if undo == nil {
+			return
+		}
+		for address, err := range undo.RegistersNotIn(restored) {
+			if !yield(past.Register{Address: address, Value: []byte(registers.Tombstone)}, err) {
+				return
+			}
+		}
+	}
 }
 
 // checkLatest fails if the registers are signed and another restore has followed this one. Signed writes cannot choose their tags,

@@ -69,8 +69,8 @@ var restoreBackoff = backoff.Exponential{First: retryBackoff, Max: 4 * time.Seco
 // It is atomic: all companies start a new generation, or none does. Allocations made since the snapshot are gone and all
 // leases end; jobs and settings are not affected.
 //
-// The snapshot's registers are then written one by one; other registers keep their values. If that is interrupted, the error
-// says whether the nodes finish it, or another Restore has to.
+// The snapshot's registers are then written one by one, and all other registers are erased. If that is interrupted, the error
+// says whether the nodes finish it, or another Restore has to. A snapshot that was taken without the registers leaves them alone.
 //
 // The nodes first read the snapshot, and repair it if they can.
 // Missing means that there is no such snapshot, or that the reachable nodes do not have all of it intact. OutOfMemory means that
@@ -90,6 +90,13 @@ func (sc SnapshotClient) resumeRestore(ctx context.Context, data []byte) (Restor
 	d, err := sc.backend.Decided(ctx)
 	if err == nil {
 		err = sc.awaitServing(ctx, d)
+	}
+	var unfinished *message.Restore
+	if err == nil && plan.RegisterTS != 0 {
+		unfinished, err = UnfinishedRestore(ctx, sc, d)
+	}
+	if unfinished == nil || unfinished.Undo.ID != plan.Undo.ID {
+		plan.RegisterTS = 0 // writing signed registers again would overwrite the writes since the restore
 	}
 	if err == nil {
 		err = sc.finishRestore(ctx, plan)
@@ -189,7 +196,8 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, message.Errorf(message.Stale, "another restore committed while this one was being planned")
 	}
 
-	if heap.Record.Registers != nil {
+	anyRegisters := heap.Record.RegisterCount() > 0 || len(registers.addresses) > 0 || d.Restoring != nil
+	if heap.Record.Registers != nil && anyRegisters {
 		// Choose the timestamp of the restored registers, well ahead of the greatest present one. fence-1 is 0 before the first
 		// restore, and grows with each. Adding it makes the timestamp also exceed that of an earlier restore which has not
 		// written any register yet.

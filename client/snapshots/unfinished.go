@@ -27,6 +27,14 @@ func noteNumber(undo string) uint32 { return crc32.ChecksumIEEE([]byte(undo)) }
 
 // UnfinishedRestore returns the Undo and RegisterTS of the latest restore if its registers may not all have been written, or nil.
 func UnfinishedRestore(ctx context.Context, sc SnapshotClient, d *message.Directory) (*message.Restore, error) {
+	return FindUnfinished(d, sc.noteReader(ctx))
+}
+
+// NoteReader returns the note with a number, which is empty if there is none.
+type NoteReader func(number uint32) ([]byte, error)
+
+// FindUnfinished is UnfinishedRestore for a cluster that need not be running.
+func FindUnfinished(d *message.Directory, read NoteReader) (*message.Restore, error) {
 	if d.Restoring != nil {
 		return d.Restoring, nil
 	}
@@ -37,20 +45,27 @@ func UnfinishedRestore(ctx context.Context, sc SnapshotClient, d *message.Direct
 		if !isListed(d.Snapshots, s.Undoes) {
 			return nil, nil // the restored snapshot was removed, so nobody can finish the restore
 		}
-		return sc.notedRestore(ctx, s.ID)
+		return notedRestore(read, s.ID)
 	}
 	return nil, nil
 }
 
-// notedRestore returns the note of the restore that has this undo snapshot, or nil if there is none.
-func (sc SnapshotClient) notedRestore(ctx context.Context, undo string) (*message.Restore, error) {
-	notes, ok := sc.backend.(noteBackend)
-	if !ok {
-		return nil, nil
+// noteReader reads notes from a quorum.
+func (sc SnapshotClient) noteReader(ctx context.Context) NoteReader {
+	return func(number uint32) ([]byte, error) {
+		notes, ok := sc.backend.(noteBackend)
+		if !ok {
+			return nil, nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, registerTimeout)
+		defer cancel()
+		return notes.ReadNote(ctx, number)
 	}
-	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
-	defer cancel()
-	note, err := notes.ReadNote(ctx, noteNumber(undo))
+}
+
+// notedRestore returns the note of the restore that has this undo snapshot, or nil if there is none.
+func notedRestore(read NoteReader, undo string) (*message.Restore, error) {
+	note, err := read(noteNumber(undo))
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +79,7 @@ func (sc SnapshotClient) notedRestore(ctx context.Context, undo string) (*messag
 
 // recordEnd records that a restore has written its registers.
 func (sc SnapshotClient) recordEnd(ctx context.Context, plan message.Restore) error {
-	noted, err := sc.notedRestore(ctx, plan.Undo.ID)
+	noted, err := notedRestore(sc.noteReader(ctx), plan.Undo.ID)
 	if err != nil {
 		return err
 	}

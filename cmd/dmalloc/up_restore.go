@@ -86,7 +86,7 @@ func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool)
 			loaded.ID, taken, allocations, others, message.RoughSize(*size), time.Since(begin).Seconds())
 	}
 	// Say what a snapshot does not contain. This is not progress, so --quiet does not suppress it.
-	tell("%s", snapcmd.SnapshotExcludes(loaded.Registers))
+	tell("%s", snapcmd.ExclusionNote(loaded.HasRegisters))
 	return nil
 }
 

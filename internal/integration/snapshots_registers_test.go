@@ -123,7 +123,7 @@ func TestRegistersMoveToANewCluster(t *testing.T) {
 	})
 }
 
-// A restore overwrites the registers of the snapshot, on every replica, and no others.
+// A restore overwrites the registers of the snapshot, on every replica, and erases the others.
 func TestRestoreOverwritesRegisters(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		ctx := testContext(t)
@@ -141,7 +141,7 @@ func TestRestoreOverwritesRegisters(t *testing.T) {
 		}
 		later := values{1: "new", 2: "same", 3: "later"}
 		later.write(ctx, t, heap)
-		if got := diff(ctx, t, heap, old.ID, snap(heap.Snap(ctx, "")).ID); !slices.Equal(got, []string{"register_changed 1"}) {
+		if got := diff(ctx, t, heap, old.ID, snap(heap.Snap(ctx, "")).ID); !slices.Equal(got, []string{"register_changed 1", "register_added 3"}) {
 			t.Errorf("diff: %q", got)
 		}
 		if r := restore(heap.Restore(ctx, without.ID)); r.Undo.Registers != 0 {
@@ -163,7 +163,8 @@ func TestRestoreOverwritesRegisters(t *testing.T) {
 		request, key := "POST /v1/snapshots/"+old.ID+"/restore", "Idempotency-Key: k"
 		w := a.Send(0, request, key)
 		undo := fixture.JSONField(t, w.Body.String(), "undo")
-		values{1: "old", 2: "same", 3: "later"}.check(ctx, t, heap)
+		values{1: "old", 2: "same"}.check(ctx, t, heap)
+		expectNoValue(t, heap, 3)
 		a.Ready(a.Start(2))
 		for node := range message.NodeID(3) {
 			a.Wait("the restored value on node "+node.String(), func() bool {

@@ -17,6 +17,7 @@ import (
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/lastsnapshot"
 )
 
 // snapForms returns the subcommands of `snap`. Each has its form, its help text, its effect and its function. The effect tells
@@ -87,8 +88,8 @@ func snapVerb() repl.Verb {
 			"counts allocations, keys, values, documents and registers (? if unknown; in CSV, only allocations), " +
 			"\"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap " +
 			"rm` would free on a node. " +
-			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the " +
-			"snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new " +
+			"`snap restore` ends all leases and discards later allocations. It also rolls back the registers, unless the " +
+			"snapshot was taken without them. It does not affect jobs. It first saves the current heap as a new " +
 			"snapshot, so a second `snap restore last` undoes the first. It changes nothing if the snapshot is damaged " +
 			"beyond repair. An interactive shell asks for confirmation. `snap restore` and `snap load` accept files " +
 			"from any cluster. After a failed `snap`, `snap load` or `snap restore`, `last` is unset until one of them " +
@@ -141,13 +142,7 @@ func snapSets(_ *repl.Shell, c *repl.Command) repl.Reference {
 
 // findSnapshot resolves a SNAPSHOT argument.
 func findSnapshot(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, error) {
-	if err := s.CheckSnapshotWord(w); err != nil { // fails for `last` if that is unset
-		return message.Snapshot{}, err
-	}
-
-	ctx, cancel := c.RequestContext()
-	defer cancel()
-	return heap(s).FindSnapshot(ctx, w.Text)
+	return lastsnapshot.Find(s, c, heap(s), w)
 }
 
 // shortID abbreviates a snapshot ID for display.
@@ -178,7 +173,7 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	s.SetReference(repl.LastSnapshot)
+	lastsnapshot.Set(s, x.ID)
 
 	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, x.Snapshot, x.TableCount) // with tables and registers; may be nil
 	waited := roundUpToMS(x.WaitedUS)
@@ -393,6 +388,7 @@ func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
+		lastsnapshot.Removed(s, id)
 		r.Text += "removed " + shortID(id) + "\n"
 	}
 	r.Fields = []repl.Field{{"removed", gone}}
@@ -495,7 +491,7 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		return repl.Result{}, err
 	}
-	s.SetReference(repl.LastSnapshot)
+	lastsnapshot.Set(s, r.Undo.ID)
 
 	took := format.Elapsed(s.Now().Sub(begin))
 	result := repl.Result{
@@ -527,8 +523,10 @@ func canRepeatRestoreOfLast(s *repl.Shell, c *repl.Call, id string, failure erro
 		return false
 	}
 
-	last, err := findSnapshot(s, c, c.Args[1])
-	return err == nil && last.ID == id
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	newest, err := heap(s).FindSnapshot(ctx, message.LastSnapshot)
+	return err == nil && newest.ID == id && s.CheckSnapshotWord(c.Args[1]) == nil
 }
 
 // confirmListed finds the snapshot to restore, and asks for confirmation.
@@ -543,8 +541,9 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 
 	taken := time.UnixMilli(x.TakenMS)
 	action := "rolls back every change made to the heap"
-	if x.Registers > 0 {
-		action += " and to " + plural.Count(x.Registers, "register")
+	// If the snapshot cannot be opened, the restore reports why.
+	if past, err := heap(s).Past(c.Ctx, x.ID); err == nil && past.Record.Registers != nil {
+		action += " and the registers"
 	}
 	if x.Undoes != "" {
 		action = "undoes the restore of " + shortID(x.Undoes) + ", and " + action
@@ -575,7 +574,7 @@ func confirmFile(s *repl.Shell, c *repl.Call, w repl.Word) (x message.Snapshot, 
 	defer done()
 
 	warning := "This replaces the whole heap with the snapshot in " + message.Quote(w.Text) +
-		", and overwrites the registers that it contains. " +
+		", and the registers too if it includes them. " +
 		"Keys whose deadline has passed will expire. The current heap is saved as a snapshot first."
 	if err := s.Confirm(c, warning); err != nil {
 		return x, err

@@ -24,6 +24,11 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
+	before, err := heap(s).Past(c.Ctx, from.ID)
+	if err != nil {
+		return repl.Result{}, err
+	}
+
 	var to message.Snapshot
 	var toID any // null in JSON for the temporary snapshot
 	if len(c.Args) > 2 {
@@ -33,7 +38,7 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		toID = to.ID
 	} else {
 		var without []message.CompanyID
-		if from.Registers == 0 { // the first snapshot has no registers to compare with
+		if before.Record.Registers == nil { // the first snapshot was taken without them
 			without = append(without, snapshots.Registers)
 		}
 		now, err := heap(s).SnapWithout(c.Ctx, "taken to compare "+shortID(from.ID)+" with now", without...)
@@ -44,10 +49,6 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		defer dropTemporary(s, c, to.ID)
 	}
 
-	before, err := heap(s).Past(c.Ctx, from.ID)
-	if err != nil {
-		return repl.Result{}, err
-	}
 	after, err := heap(s).Past(c.Ctx, to.ID)
 	if err != nil {
 		return repl.Result{}, err
@@ -110,8 +111,10 @@ func printDiff(s *repl.Shell, c *repl.Call, before, after *client.Past) (repl.Re
 	})
 
 	switch {
+	case s.Output == "table" && n == 0 && before.Record.Registers == nil:
+		r.Note = "nothing has changed (ignoring versions, locks, leases and registers, which the snapshot does not include)"
 	case s.Output == "table" && n == 0:
-		r.Note = "nothing has changed (ignoring versions, locks, leases and new registers)"
+		r.Note = "nothing has changed (ignoring versions, locks and leases)"
 	case omitted > 0:
 		r.Note = fmt.Sprintf("only the first %d changes of each table or namespace are shown, and %d are omitted; "+
 			"run `set output csv` to list all of them",

@@ -2,7 +2,7 @@
 //
 // # Terms
 //
-//	last      the word for the snapshot that was most recently taken or loaded. Like `_`, it is a reference of the shell:
+//	last      the word for the snapshot that this shell most recently took or loaded. Like `_`, it is a reference of the shell:
 //	          a command that should set it and fails unsets it, unless the command calls Shell.KeepReference.
 //	past      a reader of the heap as it was in a snapshot (client.Past)
 //	note      the text that the user has attached to a snapshot

@@ -80,7 +80,10 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 			return nil, err
 		}
 		c.TableCount = message.CountTables(record.Tables)
-		parts, names := past.Parts(record, images)
+		parts, names := record.Companies, images
+		if record.RegisterCount() > 0 { // clients count the parts, and know only this number to tell how many there should be
+			parts, names = past.Parts(record, images)
+		}
 		c.Companies = intactParts(st, parts, names, l.Roots)
 		sizes, known := measured[l.Name]
 		c.Alone = sizes.alone // the bytes that removing the snapshot would free

@@ -28,7 +28,7 @@ func (v *valueSizes) of(ctx context.Context, st *chunkstore.Store, l chunkstore.
 	}
 
 	sizes := map[message.CompanyID]uint64{}
-	if record.Registers != nil {
+	if record.RegisterCount() > 0 { // as in listCopies
 		sizes[message.RegisterPart] = record.Registers.Size
 	}
 	for i, root := range images { // root is the root chunk of record.Companies[i]

@@ -21,7 +21,7 @@ import (
 //	namespace_added, namespace_removed, namespace_changed    the same
 //	key_added, key_removed, key_changed                      Name of the table, Key, Detail
 //	document_added, document_removed, document_changed       Name of the namespace, Key: the document's ID
-//	register_removed, register_changed                       Key: the register's address, in decimal
+//	register_added, register_removed, register_changed       Key: the register's address, in decimal
 type Change struct {
 	Kind    string       `json:"kind"`
 	Address message.Addr `json:"address"`

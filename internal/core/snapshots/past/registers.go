@@ -48,11 +48,8 @@ func (w *RegisterWriter) Add(r Register) error {
 	return err
 }
 
-// End completes the stream, and returns its description for the manifest. That is nil if no register was added.
+// End completes the stream, and returns its description for the manifest.
 func (w *RegisterWriter) End() (*message.RegisterSet, error) {
-	if w.set.Count == 0 {
-		return nil, nil
-	}
 	root, err := w.stream.End()
 	w.set.Image = root.String()
 	return &w.set, err
@@ -124,8 +121,25 @@ func (d *registerDecoder) end(want message.RegisterSet) error {
 	return nil
 }
 
-// registers is the part of Heap.Diff for registers. It reports the registers of the first snapshot that the second lacks or has
-// with another value. It omits those that only the second has, because restoring the first would not change them (PAST2).
+// RegistersNotIn lists the addresses of the snapshot's registers that other does not have, in order.
+func (h *Heap) RegistersNotIn(other *Heap) iter.Seq2[uint64, error] {
+	return func(yield func(uint64, error) bool) {
+		err := join(h.Registers(), other.Registers(), compareAddresses, func(own, theirs *Register) error {
+			if theirs == nil && !yield(own.Address, nil) {
+				return errStopped
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(err, errStopped) {
+			yield(0, err)
+		}
+	}
+}
+
+func compareAddresses(a, b *Register) int { return cmp.Compare(a.Address, b.Address) }
+
+// registers is the part of Heap.Diff for registers. It reports nothing if the first snapshot was taken without the registers,
+// because restoring it would not change them (PAST2).
 func (d *differ) registers(emit func(Change) error) error {
 	from, to := d.from.Record.Registers, d.to.Record.Registers
 	if from == nil {
@@ -135,19 +149,12 @@ func (d *differ) registers(emit func(Change) error) error {
 		return nil
 	}
 
-	byAddress := func(a, b *Register) int { return cmp.Compare(a.Address, b.Address) }
 	// join pairs the registers with the same address. a or b is nil if only the other snapshot has the register.
-	return join(d.from.Registers(), d.to.Registers(), byAddress, func(a, b *Register) error {
-		if a == nil { // only the second snapshot has it
+	return join(d.from.Registers(), d.to.Registers(), compareAddresses, func(a, b *Register) error {
+		if a != nil && b != nil && bytes.Equal(a.Value, b.Value) {
 			return nil
 		}
-		if b != nil && bytes.Equal(a.Value, b.Value) {
-			return nil
-		}
-		c := Change{Kind: "register_changed", Key: strconv.FormatUint(a.Address, 10)}
-		if b == nil {
-			c.Kind = "register_removed"
-		}
-		return emit(c)
+		address := cmp.Or(a, b).Address
+		return emit(Change{Kind: "register_" + action(a != nil, b != nil), Key: strconv.FormatUint(address, 10)})
 	})
 }

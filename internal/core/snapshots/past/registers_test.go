@@ -63,14 +63,16 @@ func TestDiffOfRegisters(t *testing.T) {
 	memStore := image.NewMemStore()
 	a, b := []byte("a"), []byte("b")
 	none := withTheseRegisters(t, memStore)
+	omitted := OpenImages(memStore, message.SnapshotRecord{}, nil)
 	first := withTheseRegisters(t, memStore, Register{1, a}, Register{2, a}, Register{3, a})
 	second := withTheseRegisters(t, memStore, Register{1, a}, Register{2, b}, Register{4, a})
 	for i, c := range []struct {
 		from, to *Heap
 		want     []string
 	}{
-		{first, second, []string{"register_changed 2", "register_removed 3"}},
-		{none, first, nil},
+		{first, second, []string{"register_changed 2", "register_removed 3", "register_added 4"}},
+		{none, first, []string{"register_added 1", "register_added 2", "register_added 3"}},
+		{omitted, first, nil},
 		{first, none, []string{"register_removed 1", "register_removed 2", "register_removed 3"}},
 	} {
 		var got []string

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/message"
 )
 
@@ -14,6 +16,7 @@ type Row struct {
 	Address uint64        `json:"addr"`
 	Size    uint64        `json:"size"`
 	Tag     message.Tag   `json:"tag"`
+	Erased  bool          `json:"erased,omitempty"` // the value is registers.Tombstone, which replicas copy, but users do not see
 }
 
 // ID returns the ID of the row's register.
@@ -50,6 +53,7 @@ func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 			Size:    k.valueSize(e.Size, e.Tag), // without the certificate of a signed register
 			Tag:     e.Tag,
 		}
+		rows[i].Erased = rows[i].Size == uint64(len(registers.Tombstone)) && k.isErased(e.ID)
 		if lie != 0 { // an injected fault
 			rows[i].Tag = k.falseValue(lie, e.ID).Tag
 		}
@@ -59,6 +63,18 @@ func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 	a.SetReplica(k.Registers().Epoch, k.cfg.Self.Incarnation)
 	a.Data = message.JSON(rows)
 	reply(a)
+}
+
+// isErased reports whether this replica's value of a register is the tombstone. One that cannot be read is not.
+func (k *Server) isErased(id message.RegisterID) bool {
+	have, _, err := k.store.Get(id, message.MaxData)
+	value := have.Value
+	if err == nil && k.signing != nil {
+		var r signed.Record
+		r, err = signed.ParseRecord(value)
+		value = r.Value
+	}
+	return err == nil && registers.IsErased(id, value)
 }
 
 // HasUserRegisters reports whether this replica stores a register of UserSpace, which sorts first.
