@@ -60,7 +60,8 @@ func expectFormat9Salvage(t *testing.T, l *live) {
 	expectFormat9Snapshot(t, l)
 }
 
-// A salvage replays the logs by the rules of their format, and resolves the prepared transactions.
+// A salvage replays the logs by the rules of their format, and resolves the prepared transactions. It also completes the
+// restore of the registers, in which the cluster of format 8 was killed.
 func TestSalvageKilledClusters(t *testing.T) {
 	t.Parallel()
 	for format := message.OldestFormat; format <= message.PreviousFormat; format++ {
@@ -70,10 +71,6 @@ func TestSalvageKilledClusters(t *testing.T) {
 			expectOutput(t, []string{"snap", "salvage", file, "--data", dir})
 
 			l := start(t, "-n", "3", "--memory", "24MiB", "--restore", file)
-			if format == 8 { // a salvage takes the registers as they are stored, and does not complete their interrupted restore
-				expectRegister(t, l.dial(0), 2, "later")
-				l.must("reg w 2 register 2")
-			}
 			expectFacts(t, l, format, loadReadback(t, killedFixture(format)).AtEnd)
 		})
 	}

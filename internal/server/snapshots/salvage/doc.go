@@ -8,7 +8,7 @@
 //  3. Survey each company, for what the others need to know of it (company.go).
 //  4. Collect the keys whose move to another company was interrupted (tables.go).
 //  5. Reconcile each company with the others, and write it (company.go, transactions.go, names.go).
-//  6. Merge the registers (registers.go).
+//  6. Merge the registers (registers.go), and complete their restore if one was interrupted (restore.go).
 //
 // "The directory" is company 0, the cluster's metadata, and a data directory is the files of one node. To survey a company is to
 // load it once and note what the others need. To reconcile it is to resolve its disagreements with the others, which arise
@@ -24,6 +24,7 @@
 //	SALVAGE4  A prepared transaction commits if any surviving company shows that it did, and aborts otherwise.
 //	SALVAGE5  Each key and each name ends up in one company, and no key is dropped because its new company missed the move.
 //	SALVAGE6  One company is in memory at a time, so each is loaded once for the survey and again to be written.
+//	SALVAGE7  The registers belong to the same restore as the companies, or are not reported as complete.
 //
 // It changes a company only by applying ordinary operations to it. Next: package owner, which reads the
 // replicas' files.

@@ -88,25 +88,64 @@ func (s *salvager) openRegisters() (all []*registerStore, config message.Registe
 	return slices.DeleteFunc(all, discarded), config, nil
 }
 
-// writeRegisters writes the value with the greatest tag of each register, as a read from all surviving replicas would.
+// registerStores is all surviving registers.
+type registerStores struct {
+	all     []*registerStore
+	trust   *signed.Trust // verifies the signatures of values; nil unless registers are signed
+	skipped int           // the values that merge could not read or verify
+}
+
+// writeRegisters writes the registers that have a value, and adds their state to the report.
 func (s *salvager) writeRegisters(out image.Sink) (*message.RegisterSet, error) {
-	stores, config, err := s.openRegisters()
+	all, config, err := s.openRegisters()
 	if err != nil {
 		return nil, err
 	}
-	s.reportRegisters(stores, config)
-	var trust *signed.Trust // verifies the signatures of values
+	part := s.judgeRegisters(all, config)
+	stores := &registerStores{all: all}
 	if s.directory.Settings.Signed {
-		trust = signed.NewTrust(s.directory, sigcache.Verify)
+		stores.trust = signed.NewTrust(s.directory, sigcache.Verify)
 	}
 
-	// Merge the stores, one register in each round.
+	restore, err := s.findUnfinishedRestore(stores)
+	if err != nil {
+		return nil, err
+	}
+	merged := stores.merge
+	if restore != nil {
+		merged = restore.complete(merged)
+	}
+
 	w := past.NewRegisterWriter(out)
-	skipped := 0
+	for r, err := range merged {
+		if err == nil && r.hasValue {
+			err = w.Add(r.Register)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	if stores.skipped > 0 {
+		part.State = max(part.State, Stale)
+		s.warn("skipped %s that could not be read or verified; those registers may have older values, or none",
+			plural.Count(stores.skipped, "register value"))
+	}
+	if restore != nil {
+		restore.report(&part)
+	}
+	s.report.Parts = append(s.report.Parts, part)
+	return w.End()
+}
+
+// merge yields the value with the greatest tag of each register, as a read from all surviving replicas would. It can run only
+// once, and yields no errors.
+func (rs *registerStores) merge(yield func(register, error) bool) {
+	stores := slices.Clone(rs.all)
 	for {
 		stores = slices.DeleteFunc(stores, (*registerStore).exhausted)
 		if len(stores) == 0 {
-			break
+			return
 		}
 		slices.SortFunc(stores, func(a, b *registerStore) int {
 			byAddress := cmp.Compare(a.page[0].ID.Address, b.page[0].ID.Address)
@@ -114,34 +153,52 @@ func (s *salvager) writeRegisters(out image.Sink) (*message.RegisterSet, error) 
 			return cmp.Or(byAddress, greatestTagFirst)
 		})
 
-		// Write the first value that can be read, and move all stores that have the register past it.
+		// Yield the first value that can be read, and move all stores that have the register past it.
 		id := stores[0].page[0].ID
-		written := false
+		found := false
 		for _, r := range stores {
-			if r.page[0].ID != id {
+			entry := r.page[0]
+			if entry.ID != id {
 				break
 			}
 			r.advance()
-			if written {
+			if found {
 				continue
 			}
-			value, err := readRegister(r, id, trust)
+			value, err := readRegister(r, id, rs.trust)
 			if err != nil {
-				skipped++
+				rs.skipped++
 				continue
 			}
-			if err := w.Add(past.Register{Address: id.Address, Value: value}); err != nil {
-				return nil, err
+
+			found = true
+			x := register{Register: past.Register{Address: id.Address}, tag: entry.Tag}
+			if !registers.IsErased(id, value) {
+				x.Value = value
+				x.hasValue = true
 			}
-			written = true
+			if !yield(x, nil) {
+				return
+			}
 		}
 	}
+}
 
-	if skipped > 0 {
-		s.warn("skipped %s that could not be read or verified; those registers may have older values, or none",
-			plural.Count(skipped, "register value"))
+// readNote returns the newest readable value of a note, in which formats 6 and 7 recorded an unfinished restore.
+func (rs *registerStores) readNote(number uint32) (note []byte, _ error) {
+	id := message.RegisterID{Space: message.JobSpace, Address: uint64(number)}
+	var newest message.Tag
+	for _, r := range rs.all {
+		entries := r.List(id, 1)
+		if len(entries) == 0 || entries[0].ID != id || entries[0].Tag.Compare(newest) <= 0 {
+			continue
+		}
+		if value, err := readRegister(r, id, rs.trust); err == nil {
+			note = value
+			newest = entries[0].Tag
+		}
 	}
-	return w.End()
+	return note, nil
 }
 
 // readRegister returns a register's value. trust is nil unless registers are signed.
@@ -157,9 +214,9 @@ func readRegister(r *registerStore, id message.RegisterID, trust *signed.Trust) 
 	return record.Value, err
 }
 
-// reportRegisters adds the state of the registers to the report, judging each shard by its surviving replicas (SALVAGE3). It is
+// judgeRegisters returns the state of the registers for the report, judging each shard by its surviving replicas (SALVAGE3). It is
 // enough to consider the old members during a change of members, because every write is then still on a quorum of them.
-func (s *salvager) reportRegisters(stores []*registerStore, config message.Registers) {
+func (s *salvager) judgeRegisters(stores []*registerStore, config message.Registers) Part {
 	// need returns how many of a shard's replicas must be intact for them to have every acknowledged write.
 	need := registers.IntersectionSize
 	if s.directory.Settings.Signed {
@@ -200,5 +257,17 @@ func (s *salvager) reportRegisters(stores []*registerStore, config message.Regis
 			part.State = State(state)
 		}
 	}
-	s.report.Parts = append(s.report.Parts, part)
+
+	// A directory that has missed a restore cannot say whether its registers were written (SALVAGE7).
+	if part.State == Complete && slices.ContainsFunc(s.companies, s.isNewerThanDirectory) {
+		part.State = Stale
+		part.Detail += "; they may be from before a restore that the directory has missed"
+	}
+	return part
+}
+
+// isNewerThanDirectory reports whether a company comes from a generation that the directory does not know.
+func (s *salvager) isNewerThanDirectory(src *source) bool {
+	c := s.directory.Company(src.id)
+	return c != nil && src.replica != nil && src.replica.Generation > c.Generation
 }

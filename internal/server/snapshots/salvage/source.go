@@ -13,7 +13,6 @@ import (
 	"dmalloc/internal/core/registers"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/company/owner"
-	"dmalloc/internal/server/snapshots"
 	"dmalloc/message"
 )
 
@@ -298,11 +297,7 @@ func (s *salvager) openImage(id string) (io.ReadCloser, error) {
 	if err := name.UnmarshalText([]byte(id)); err != nil {
 		return nil, err
 	}
-	var paths []string
-	for _, d := range s.dirs {
-		paths = append(paths, d.path)
-	}
-	stores, err := snapshots.OpenOffline(paths, func(err error) { s.warn("%v", err) })
+	stores, err := s.openSnapshots()
 	if err != nil {
 		return nil, err
 	}
