@@ -136,7 +136,7 @@ func snapSaveCommand() *cobra.Command {
 			if err != nil {
 				return exit{exitFailed, err}
 			}
-			tell("%s", snapcmd.SnapshotExcludes(stores.Record(name).RegisterCount())) // what a snapshot does not contain
+			tell("%s", snapcmd.ExclusionNote(stores.Record(name).Registers != nil)) // what a snapshot does not contain
 			return nil
 		},
 	}

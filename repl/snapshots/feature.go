@@ -21,7 +21,7 @@ func Feature() repl.Feature {
 			"snap restore": repl.FileSafe | repl.FileStdin,
 		},
 		Values: map[string]string{
-			"SNAPSHOT": "a snapshot id as listed by `snap ls`, a prefix of one, or `last` for the one most recently taken or loaded",
+			"SNAPSHOT": "a snapshot id as listed by `snap ls`, a prefix of one, or `last` for the one that this shell most recently took or loaded, or else the newest",
 			"--since": "save incrementally, omitting the data in this base snapshot. The file can be loaded only into a cluster " +
 				"that has the base",
 			"NOTE":      "a description of the snapshot",

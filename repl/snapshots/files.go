@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"dmalloc/client"
@@ -12,21 +11,9 @@ import (
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/lastsnapshot"
 	"dmalloc/repl/internal/userfile"
 )
-
-// excluded lists what is missing from a snapshot that contains the given number of registers. Job modules are never included.
-func excluded(registers uint64) []string {
-	if registers > 0 {
-		return []string{"job modules"}
-	}
-	return []string{"registers", "job modules"}
-}
-
-// SnapshotExcludes returns a note on what a backup lacks, for a user who saves one or starts a cluster from one.
-func SnapshotExcludes(registers uint64) string {
-	return "note: this snapshot does not include " + strings.Join(excluded(registers), " or ")
-}
 
 // saveSnapshot is `snap save SNAPSHOT FILE [--since SNAPSHOT]`.
 func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
@@ -54,13 +41,13 @@ func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	if userfile.IsStdout(name) {
-		s.Console.Say("", fmt.Sprintf("saved %s: %s\n%s", shortID(f.ID), message.RoughSize(f.Bytes), SnapshotExcludes(f.Registers)))
+		s.Console.Say("", fmt.Sprintf("saved %s: %s\n%s", shortID(f.ID), message.RoughSize(f.Bytes), ExclusionNote(f.HasRegisters)))
 		return repl.Result{Printed: true, PrintedJSON: true}, nil // the shell prints nothing more, in any format
 	}
 
 	r := repl.Result{
 		Text:   fmt.Sprintf("saved %s to %s: %s\n", shortID(f.ID), format.Escape(name, false), message.RoughSize(f.Bytes)),
-		Note:   SnapshotExcludes(x.Registers),
+		Note:   ExclusionNote(f.HasRegisters),
 		Fields: []repl.Field{{"saved", f.ID}, {"file", name}, {"bytes", f.Bytes}},
 	}
 	if since != "" {
@@ -68,7 +55,7 @@ func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Note += "\nnote: the file holds only the changes since " + shortID(since) + ", so a cluster needs that snapshot to load it"
 	}
 	if s.Output == "json" { // JSON output has no notes, so it needs a field
-		r.Fields = append(r.Fields, repl.Field{"excludes", excluded(x.Registers)})
+		r.Fields = append(r.Fields, repl.Field{"excludes", exclusions(f.HasRegisters)})
 	}
 	return r, nil
 }
@@ -87,7 +74,7 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	s.SetReference(repl.LastSnapshot) // `last` now means this snapshot
+	lastsnapshot.Set(s, f.ID)
 
 	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, f.Snapshot, f.TableCount) // with tables and registers; may be nil
 	taken := time.UnixMilli(f.TakenMS).Format(time.DateTime)

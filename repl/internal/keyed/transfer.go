@@ -15,6 +15,7 @@ import (
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
+	"dmalloc/repl/internal/lastsnapshot"
 	"dmalloc/repl/internal/userfile"
 )
 
@@ -70,12 +71,7 @@ func exportFormat(c *repl.Call, file string) (string, error) {
 
 // withSnapshot returns a context that reads from the snapshot that w names.
 func withSnapshot(s *repl.Shell, c *repl.Call, w repl.Word) (context.Context, error) {
-	if err := s.CheckSnapshotWord(w); err != nil { // fails for `last` if that is unset
-		return nil, err
-	}
-	findCtx, cancel := c.RequestContext()
-	defer cancel()
-	snapshot, err := heap(s).FindSnapshot(findCtx, w.Text)
+	snapshot, err := lastsnapshot.Find(s, c, heap(s), w)
 	if err != nil {
 		return nil, err
 	}
