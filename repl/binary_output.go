@@ -163,7 +163,7 @@ func (s *Shell) SaveFile(name string, o userfile.Options, write func(io.Writer) 
 		return userfile.Save(name, o, write)
 	}
 	if o.Archive {
-		if err := userfile.CheckArchiveOutput(s.Options.Out, s.Options.Err); err != nil {
+		if err := userfile.PrepareArchiveOutput(s.Options.Out, s.Options.Err); err != nil {
 			return err
 		}
 	}

@@ -240,6 +240,18 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
+func TestRedirectedArchiveIsPrivate(t *testing.T) {
+	f, err := os.OpenFile(oldFile(t, 0o664), os.O_WRONLY, 0)
+	check(t, err)
+	defer f.Close()
+	check(t, PrepareArchiveOutput(f, os.Stderr))
+	info, err := f.Stat()
+	check(t, err)
+	if info.Mode().Perm() != 0o600 {
+		t.Errorf("the mode is %v", info.Mode())
+	}
+}
+
 // The result must not depend on where a part ends, even inside a character.
 func TestWriteEscaped(t *testing.T) {
 	const text, want = "é€😀\x1b[2J\n\xe2\x82", "é€😀" + `\x1b[2J` + "\n" + `\xe2\x82` + "\n"

@@ -23,7 +23,7 @@ func (t target) writeStream(o Options, write func(io.Writer) error) error {
 	defer f.Close()
 
 	if o.Archive {
-		if err := CheckArchiveOutput(f, os.Stderr); err != nil {
+		if err := PrepareArchiveOutput(f, os.Stderr); err != nil {
 			return err
 		}
 	}
@@ -34,8 +34,9 @@ func (t target) writeStream(o Options, write func(io.Writer) error) error {
 	return write(w)
 }
 
-// CheckArchiveOutput refuses a stream that cannot take an archive: a terminal, or the pipe or file that stderr also writes to.
-func CheckArchiveOutput(stream, stderr io.Writer) error {
+// PrepareArchiveOutput refuses a stream that cannot take an archive: a terminal, or the pipe or file that stderr also writes to.
+// It makes a redirected file private, which the system shell has created according to the umask.
+func PrepareArchiveOutput(stream, stderr io.Writer) error {
 	out, isFile := stream.(*os.File)
 	if !isFile {
 		return nil
@@ -51,6 +52,10 @@ func CheckArchiveOutput(stream, stderr io.Writer) error {
 	if isShared && info.Mode()&os.ModeCharDevice == 0 { // a device such as /dev/null may take both
 		return message.Errorf(message.InvalidArgument,
 			"cannot write the file: standard error is redirected to the same place, so messages would corrupt it; remove 2>&1, or name a file")
+	}
+
+	if err == nil && info.Mode().IsRegular() {
+		_ = out.Chmod(info.Mode().Perm() &^ 0o077) // fails if the file belongs to another user, who has then chosen its mode
 	}
 	return nil
 }
