@@ -43,9 +43,13 @@ func (f Config) checkWrite(m *message.Message) *Result {
 }
 
 func (f Config) checkRead(m *message.Message) *Result {
-	if m.Size == 0 || m.Size > message.MaxData {
+	limit := uint64(message.MaxData)
+	if m.CatchUpRequest().Since != 0 && m.Token == 0 { // with a token, it is a lease holder's ordinary read
+		limit = message.WindowSize
+	}
+	if m.Size == 0 || m.Size > limit {
 		return wrong("cannot read %d bytes at %s: the size of one read must be between 1 and %d",
-			m.Size, m.Address, message.MaxData)
+			m.Size, m.Address, limit)
 	}
 	return f.checkAddress(m)
 }

@@ -82,15 +82,16 @@ func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool)
 	return refused
 }
 
-// markBytesInDoubt completes a, the reply to a READ at off. If prepared transactions will change the bytes, it appends a list of
-// them to the data, and sets the status to Retry. The bytes are then valid only if none of those transactions has committed.
-func (c *Company) markBytesInDoubt(a *message.Message, off uint64) {
+// markBytesInDoubt completes a, the reply to a READ of n bytes at off. If prepared transactions will change the bytes, it appends a
+// list of them to the data, and sets the status to Retry. The bytes are then valid only if none of those transactions has committed.
+// limit is the most data that the reply may have.
+func (c *Company) markBytesInDoubt(a *message.Message, off, n uint64, limit int) {
 	var last *preparedTxn // saves the search for conflicts when consecutive pages are locked by the same transaction
-	first, pages := pagesOf(off, a.Size)
+	first, pages := pagesOf(off, n)
 	doubts := map[*preparedTxn]bool{}
 	c.visitPageLocks(first, pages, func(l pageLock) bool {
 		// The last argument of conflicts says that this access only reads.
-		if l.owner != last && !doubts[l.owner] && l.owner.conflicts(off, a.Size, false) {
+		if l.owner != last && !doubts[l.owner] && l.owner.conflicts(off, n, false) {
 			doubts[l.owner] = true
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.owner.txn, Home: l.owner.home})
 		}
@@ -104,8 +105,8 @@ func (c *Company) markBytesInDoubt(a *message.Message, off uint64) {
 
 	a.Status = message.Retry
 	a.Text = fmt.Sprintf("the range of %s at %s is locked by %d prepared transactions; try again",
-		message.SizeText(a.Size), a.Address, len(doubts))
-	if len(a.Data) > message.MaxData { // the bytes and the list do not fit into one reply, so the client can only read again
+		message.SizeText(n), a.Address, len(doubts))
+	if len(a.Data) > limit { // the bytes and the list do not fit into one reply, so the client can only read again
 		a.Data = nil
 	}
 }

@@ -47,11 +47,15 @@ func (c *Company) read(m *message.Message) *message.Message {
 		return refused.Answer(m)
 	}
 
+	if m.CatchUpRequest().Since != 0 {
+		return c.catchUp(m, off)
+	}
+
 	a := (&Result{Address: m.Address, Size: m.Size, Index: c.index}).Answer(m)
 	a.Data = make([]byte, m.Size)
 	c.pages.ReadAt(off, a.Data)
 	if c.pageLocks.Len() > 0 { // list the prepared transactions that may already have changed the bytes
-		c.markBytesInDoubt(a, off)
+		c.markBytesInDoubt(a, off, m.Size, message.MaxData)
 	}
 	return a
 }

@@ -1,45 +1,92 @@
 package pagestore
 
-import "sync/atomic"
+import (
+	"cmp"
+	"sync"
+)
 
-// This file lets a company ask when pages last changed, with which it validates read-only transactions.
+// This file lets a company ask when pages last changed, with which it validates read-only transactions and large reads.
+//
+// The store always records the last change of each chunk. It records those of a chunk's pages only from the first question about
+// that chunk on, because they take memory. An answer may therefore report a change that did not happen, but never misses one.
 
-// changeSlots is the size of a changeTable. Page i uses slot i % changeSlots.
-const changeSlots = 1 << 16
+// changeTracker records when pages last changed. Its times are upper bounds.
+type changeTracker struct {
+	begin uint64 // when tracking began; earlier changes, such as those in a loaded snapshot, are unknown
+	now   uint64 // the latest time from SetIndex
 
-// changeTable records when pages last changed. Pages share slots, so it may report a change that did not happen, but never misses
-// one.
-type changeTable struct {
-	begin uint64 // when tracking began; earlier changes are unknown
-	last  [changeSlots]uint64
+	mu      sync.Mutex // lets concurrent readers extend changes; a writer has the store to itself
+	changes []chunkChanges
 }
 
-// changeTracker creates a changeTable on the first call to Changed, because maintaining one adds a small cost to every write.
-type changeTracker struct {
-	now   uint64 // the time from SetIndex
-	table atomic.Pointer[changeTable]
+// chunkChanges outlives the chunk that it describes, because dropping a chunk's last page is a change too.
+type chunkChanges struct {
+	last  uint64
+	pages *[chunkPages]uint64 // nil until the first question
 }
 
 // SetIndex sets the logical time, such as a log index, that is recorded for subsequent changes. It must not decrease.
-func (m *changeTracker) SetIndex(at uint64) { m.now = at }
+func (m *changeTracker) SetIndex(at uint64) {
+	m.begin = cmp.Or(m.begin, at)
+	m.now = at
+}
+
+// changesAt returns the record of the chunk that contains a page.
+func (m *changeTracker) changesAt(page uint64) *chunkChanges {
+	k := int(page / chunkPages)
+	if k >= len(m.changes) {
+		m.changes = append(m.changes, make([]chunkChanges, k+1-len(m.changes))...)
+	}
+	return &m.changes[k]
+}
 
 func (m *changeTracker) markChanged(page uint64) {
-	if x := m.table.Load(); x != nil {
-		x.last[page%changeSlots] = m.now
+	c := m.changesAt(page)
+	c.last = m.now
+	if c.pages != nil {
+		c.pages[page%chunkPages] = m.now
+	}
+}
+
+// visitChanges calls f with the time of the last change to each of the n pages starting at first.
+func (m *changeTracker) visitChanges(first, n, now uint64, f func(page, at uint64)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	m.begin = cmp.Or(m.begin, now)
+	for page := first; page < first+n; page++ {
+		c := m.changesAt(page)
+		if c.pages == nil {
+			c.pages = new([chunkPages]uint64)
+			for i := range c.pages {
+				c.pages[i] = c.last
+			}
+		}
+		f(page, max(m.begin, c.pages[page%chunkPages]))
 	}
 }
 
 // Changed returns an upper bound, at most now, on the time of the last change to the n pages starting at first. It may be called
 // concurrently with other reads.
-func (m *changeTracker) Changed(first, n, now uint64) uint64 {
-	x := m.table.Load()
-	if x == nil {
-		m.table.CompareAndSwap(nil, &changeTable{begin: now}) // if a concurrent reader wins, its table is used
-		x = m.table.Load()
-	}
-	at := x.begin
-	for i := range min(n, changeSlots) {
-		at = max(at, x.last[(first+i)%changeSlots])
-	}
-	return at
+func (m *changeTracker) Changed(first, n, now uint64) (last uint64) {
+	m.visitChanges(first, n, now, func(_, at uint64) { last = max(last, at) })
+	return last
+}
+
+// Run is a series of consecutive pages.
+type Run struct{ First, Pages uint64 }
+
+// ChangedSince lists, in order, those of the n pages starting at first for which Changed is since or later.
+func (m *changeTracker) ChangedSince(first, n, since, now uint64) (runs []Run) {
+	m.visitChanges(first, n, now, func(page, at uint64) {
+		last := len(runs) - 1
+		switch {
+		case at < since:
+		case last >= 0 && runs[last].First+runs[last].Pages == page:
+			runs[last].Pages++
+		default:
+			runs = append(runs, Run{First: page, Pages: 1})
+		}
+	})
+	return runs
 }
