@@ -38,7 +38,7 @@ func (c *oneAllocation) SetDirectory(*message.Directory) {}
 
 // A transfer in many calls looks its allocation up once, and again when the allocation has changed.
 func TestTransferLooksUpAllocationOnce(t *testing.T) {
-	const part = 2 * message.MaxData
+	const part = message.MaxAtomic + message.MaxData
 	c := &oneAllocation{x: message.Allocation{Address: message.HeapBase + message.PageSize, Size: 10 * part}}
 	h, err := New(Config{Carrier: c, Directory: threeNodes()})
 	if err != nil {

@@ -110,9 +110,11 @@
 //
 // # What a read sees
 //
-// Reads and writes are linearizable if they have up to 1 MiB (message.MaxData) and stay within one company's part of the
-// allocation: a read sees every write that was acknowledged before the read began. Longer transfers are split into pieces,
-// several of which are in flight at once. Each piece is linearizable, but the whole is not.
+// Reads of any size are linearizable: a read returns one state of its range, with every write that was acknowledged before it began.
+// A read of more than 4 MiB (message.MaxAtomic) fails with Conflict if writers keep changing more than that much of its range.
+//
+// Writes of up to 4 MiB are atomic and linearizable, also across companies. A longer write is split into pieces, several of which
+// are in flight at once. Each piece is atomic, but the whole is not.
 //
 // # Transactions and snapshots as contexts
 //

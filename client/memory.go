@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/command/longread"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
@@ -13,8 +14,8 @@ import (
 
 // This file has the reads, writes and lookups of memory. An address normally belongs to the company whose address range contains
 // it. But a spanning allocation stores its later blocks in other companies. The client learns such an allocation's block list
-// from a reply with the status Elsewhere, and caches it. A transfer (a read or write of any length) is split into pieces, each
-// of which fits into one message and one block.
+// from a reply with the status Elsewhere, and caches it. A transfer (a read or write of any length) is a single message if
+// it fits into one, and into one block. largeread.go and largewrite.go keep the other transfers from being torn.
 
 // locate returns where the byte at an address is stored, using the cached block lists of spanning allocations.
 func (h *Heap) locate(a message.Addr) (span.Place, error) {
@@ -129,15 +130,9 @@ func (h *Heap) pieceSize(a message.Addr, n int) int {
 	return n
 }
 
-// onePiece reports whether a transfer can be tried as a single message, as nearly all can: it is short, and no cached block list
-// covers its address. It may still turn out to cross the end of a block.
-func (h *Heap) onePiece(n int, a message.Addr) bool {
-	if n > message.MaxData {
-		return false
-	}
-	p, err := h.locate(a)
-	return err != nil || p.Left == 0
-}
+// onePiece reports whether a transfer can be tried as a single message, as nearly all can. It may still turn out to cross the end
+// of a block.
+func (h *Heap) onePiece(n int, a message.Addr) bool { return h.pieceSize(a, n) == n }
 
 // pieceFunc reads or writes one piece of a transfer: the bytes p at address a.
 type pieceFunc func(ctx context.Context, p []byte, a message.Addr) error
@@ -243,8 +238,10 @@ func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do p
 	return nil
 }
 
-// ReadAt reads len(p) bytes at address a into p. It reads all of them or fails; then p may hold some of them.
+// ReadAt reads len(p) bytes at address a into p. It returns one state of those bytes, whatever their number. After an error, the
+// content of p is undefined.
 //
+// Conflict means that the bytes kept changing during a read of more than 4 MiB (message.MaxAtomic), or in several companies at once.
 // NotAllocated means that no allocation contains a, OutOfBounds that the allocation ends before the last byte, and InvalidArgument
 // that p is empty. The address may also be a pointer of a program that runs with --threads: see [Heap.Lookup].
 func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
@@ -257,28 +254,24 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	if a.Sparse() {
 		return h.readSparse(ctx, p, a)
 	}
+	if whole := longread.Containing(ctx, a, uint64(len(p))); whole != nil {
+		return h.readPart(ctx, whole, p, a)
+	}
 	if h.readsLocally(ctx, a) && h.cfg.Local.Read(a, message.Txn{}, p) { // this process is a node, and caches the pages
 		return nil
 	}
 
-	// A long read checks its bounds first. A short one is tried as one message, and split only if it crosses the end of a block.
-	if len(p) > message.MaxData {
-		ctx = multistep.Begin(ctx) // a restore between the pieces must fail the read
-		if err := h.checkBoundsCached(ctx, "read", len(p), a); err != nil {
-			return err
-		}
-	}
 	if h.onePiece(len(p), a) {
 		if err := h.readPiece(ctx, p, a); err != errCrossesBlock {
 			return err
 		}
 	}
-	return h.transfer(ctx, p, a, h.readPiece)
+	return h.readLarge(ctx, p, a)
 }
 
 // readPiece reads p with one message, or from this process's cache. It fails with errCrossesBlock if p must be split.
 func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
-	if h.readsLocally(ctx, a) { // a known part of a spanning allocation, or one piece of a longer read, may be cached
+	if h.readsLocally(ctx, a) { // a known part of a spanning allocation may be cached
 		place, err := h.locate(a)
 		inOneBlock := err == nil && (place.Left == 0 || uint64(len(p)) <= place.Left)
 		if inOneBlock && h.cfg.Local.Read(place.Backing, place.Txn, p) {
@@ -306,8 +299,8 @@ func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
 // of a lease has only cached the write (see [Written]).
 //
 // OutOfBounds means that the allocation ends before the last byte; then nothing is written. NotAllocated means that no allocation
-// contains a, and InvalidArgument that p is empty. A write of more than 1 MiB is split into pieces, and an error may leave some of
-// them written.
+// contains a, and InvalidArgument that p is empty. A write of up to 4 MiB (message.MaxAtomic) is atomic. A larger one is split
+// into pieces, and an error may leave some of them written.
 func (h *Heap) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
 	w, err := h.Write(ctx, p, a)
 	return w.Index, err
@@ -325,18 +318,19 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 		return Written{}, h.writeSparse(ctx, p, a)
 	}
 
-	// A long write checks its bounds first, so that one that does not fit writes nothing. A short one is tried as one message, and
-	// split only if it crosses the end of a block.
-	if len(p) > message.MaxData {
-		ctx = multistep.Begin(ctx) // a restore between the pieces must fail the write
-		if err := h.checkBoundsCached(ctx, "write", len(p), a); err != nil {
-			return Written{}, err
-		}
-	}
 	if h.onePiece(len(p), a) {
 		if w, err := h.writePiece(ctx, p, a); err != errCrossesBlock {
 			return w, err
 		}
+	}
+	if len(p) <= message.MaxAtomic {
+		return h.writeAtomically(ctx, p, a)
+	}
+
+	// Check the bounds first, so that a write that does not fit writes nothing.
+	ctx = multistep.Begin(ctx) // a restore between the pieces must fail the write
+	if err := h.checkBoundsCached(ctx, "write", len(p), a); err != nil {
+		return Written{}, err
 	}
 	return h.writePieces(ctx, p, a)
 }

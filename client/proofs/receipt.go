@@ -34,7 +34,7 @@ func WithReceipts(ctx context.Context) (context.Context, *Receipts) {
 	return context.WithValue(ctx, receiptsKey{}, r), r
 }
 
-// Leaves lists the changes so far. A write of more than 1 MiB has several leaves. A transaction has one, in the company that
+// Leaves lists the changes so far. A write of more than 4 MiB has several leaves. A transaction has one, in the company that
 // decided it.
 func (r *Receipts) Leaves() []LeafID {
 	r.mu.Lock()
