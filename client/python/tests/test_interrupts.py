@@ -136,7 +136,6 @@ def test_batches(direct, name, kind):
 
 
 def test_transfers(direct, kind, monkeypatch):
-    monkeypatch.setattr(dmalloc._transfer, "_REQUEST", 8)
     block, buffer, active, request = direct.malloc(32), bytearray(32), [], dmalloc._transport.Transport.request
 
     def counted(*arguments, **options):
@@ -147,7 +146,8 @@ def test_transfers(direct, kind, monkeypatch):
             active.pop()
 
     monkeypatch.setattr(dmalloc._transport.Transport, "request", counted)
-    for _ in interrupted(kind, lambda: block.readinto(buffer), "_transfer", "_interrupts"):
+    rows = [(block.address + start, memoryview(buffer)[start : start + 8]) for start in range(0, 32, 8)]
+    for _ in interrupted(kind, lambda: dmalloc._transfer.read(block._transport, rows), "_transfer", "_interrupts"):
         assert not active, "a thread can still write to the caller's buffer"
 
 

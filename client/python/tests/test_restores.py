@@ -30,7 +30,7 @@ def test_a_restore_stops_calls_of_many_requests(binary, monkeypatch):
                 lambda: table.put_batch(dict.fromkeys(rows, 2)),
                 lambda: block.write(b"xx"),
                 lambda: heap.write_batch([(block, 0, b"x"), (block, 1, b"x")]),
-                block.read,
+                lambda: _transfer.read(block._transport, [(block.address, memoryview(bytearray(1)))] * 2),
             ):
                 countdown = [True, False]
                 with pytest.raises(dmalloc.TooOld, match="restored"):

@@ -7,8 +7,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-
-	"dmalloc/message"
 )
 
 // A body that does not match its checksum is refused, and nothing is written (WEB1, WEB8).
@@ -54,12 +52,12 @@ func TestChecksums(t *testing.T) {
 	if w := ask(s, "PUT", "/v1/memory/"+first, "hello", "Repr-Digest: sha-256=:"+b64(sha[:])+":", "Content-Range: bytes 0-4/10"); w.Code != 400 || !strings.Contains(w.Body.String(), "Content-Digest") {
 		t.Errorf("a part: %d %s", w.Code, w.Body)
 	}
-	// The last piece of a long body is not written, and the response says how much was.
-	if w := ask(s, "POST", "/v1/malloc", `{"size":2097152}`); w.Code != 201 {
+	// No piece of a long body is written.
+	if w := ask(s, "POST", "/v1/malloc", `{"size":5242880}`); w.Code != 201 {
 		t.Fatal(w.Body)
 	}
-	w := ask(s, "PUT", "/v1/memory/0x500000002000", strings.Repeat("x", 2<<20), "Content-Digest: sha-256=:"+b64(sha[:])+":")
-	if w.Code != 400 || !strings.Contains(w.Body.String(), "only the first 1 MiB of 2 MiB") || len(h.writes) != 1 || h.writes[0] != message.MaxData {
+	w := ask(s, "PUT", "/v1/memory/0x500000002000", strings.Repeat("x", 5<<20), "Content-Digest: sha-256=:"+b64(sha[:])+":")
+	if w.Code != 400 || !strings.Contains(w.Body.String(), "nothing was changed") || len(h.writes) != 0 {
 		t.Errorf("%d %s, writes of %v", w.Code, w.Body, h.writes)
 	}
 }

@@ -122,7 +122,7 @@ func TestLargeTransfers(t *testing.T) {
 	slow.Skip(t)
 	t.Parallel()
 	_, h, address := listen(t, nil)
-	size := 3*message.MaxData + 5
+	size := message.MaxAtomic + 5
 	if _, err := h.Malloc(context.Background(), uint64(size)); err != nil {
 		t.Fatal(err)
 	}
@@ -148,10 +148,10 @@ func TestLargeTransfers(t *testing.T) {
 
 	h.writes = nil
 	status, body, err := do(t, "PUT", url, bytes.NewReader(data[:size]))
-	if status != 200 || !strings.Contains(string(body), fmt.Sprintf(`"size":%d,"index":4}`, size)) {
+	if status != 200 || !strings.Contains(string(body), fmt.Sprintf(`"size":%d,"index":5}`, size)) {
 		t.Errorf("write: %d %s %v", status, body, err)
 	}
-	if fmt.Sprint(h.writes) != fmt.Sprint([]int{message.MaxData, message.MaxData, message.MaxData, 5}) {
+	if fmt.Sprint(h.writes) != fmt.Sprint([]int{message.MaxData, message.MaxData, message.MaxData, message.MaxData, 5}) {
 		t.Errorf("pieces: %v", h.writes)
 	}
 	status, body, err = do(t, "GET", url, nil)
@@ -177,9 +177,9 @@ func (h firstPieceAbsorbed) Write(_ context.Context, _ []byte, a message.Addr) (
 // A large write reports write_back if any of its pieces was only cached.
 func TestWriteBackPiece(t *testing.T) {
 	s, _ := newServer(t, func(c *Config) { c.Heap = firstPieceAbsorbed{c.Heap.(*stubHeap)} })
-	ask(s, "POST", "/v1/malloc", `{"size":2097152}`)
-	w := ask(s, "PUT", "/v1/memory/0x500000002000", strings.Repeat("x", 2<<20))
-	if got := strings.TrimSpace(w.Body.String()); got != `{"address":"0x500000002000","size":2097152,"index":1,"write_back":true}` {
+	ask(s, "POST", "/v1/malloc", `{"size":5242880}`)
+	w := ask(s, "PUT", "/v1/memory/0x500000002000", strings.Repeat("x", 5<<20))
+	if got := strings.TrimSpace(w.Body.String()); got != `{"address":"0x500000002000","size":5242880,"index":1,"write_back":true}` {
 		t.Errorf("%d %s", w.Code, got)
 	}
 }
@@ -207,15 +207,15 @@ func TestBodyOverTheLimit(t *testing.T) {
 // A partial write reports how much was written, and a truncated read is detectable.
 func TestPartialTransfers(t *testing.T) {
 	_, h, address := listen(t, nil)
-	if _, err := h.Malloc(context.Background(), 2*message.MaxData); err != nil {
+	if _, err := h.Malloc(context.Background(), 2*message.MaxAtomic); err != nil {
 		t.Fatal(err)
 	}
 	gone := message.Errorf(message.Unavailable, "company 1 has no majority")
 	url := "http://" + address + "/v1/memory/0x500000002000"
 
 	h.failures["write"] = []error{nil, gone}
-	status, body, err := do(t, "PUT", url, bytes.NewReader(make([]byte, 2*message.MaxData)))
-	if status != 503 || !strings.Contains(string(body), "only the first 1 MiB of 2 MiB were written: company 1") {
+	status, body, err := do(t, "PUT", url, bytes.NewReader(make([]byte, 2*message.MaxAtomic)))
+	if status != 503 || !strings.Contains(string(body), "only the first 1 MiB of 8 MiB were written: company 1") {
 		t.Errorf("write: %d %s %v", status, body, err)
 	}
 	h.failures["read"] = []error{gone}
@@ -223,7 +223,7 @@ func TestPartialTransfers(t *testing.T) {
 		t.Errorf("a read that fails at once: %d", status)
 	}
 	h.failures["read"] = []error{nil, gone}
-	if status, body, err := do(t, "GET", url, nil); status != 200 || err == nil || len(body) > message.MaxData {
+	if status, body, err := do(t, "GET", url, nil); status != 200 || err == nil || len(body) > message.MaxAtomic {
 		t.Errorf("a read that fails half-way: %d, %d bytes, %v", status, len(body), err)
 	}
 }
@@ -364,12 +364,12 @@ func TestTooManyTransfers(t *testing.T) {
 // Each piece of a keyed write has its own client ID, which a retry gets again. A malformed key is refused.
 func TestIdempotencyKey(t *testing.T) {
 	s, h := newServer(t, nil)
-	if _, err := h.Malloc(context.Background(), 2*message.MaxData); err != nil {
+	if _, err := h.Malloc(context.Background(), 5*message.MaxData); err != nil {
 		t.Fatal(err)
 	}
 	large := "/v1/memory/" + h.all[len(h.all)-1].Address.String()
 	for range 2 {
-		if w := ask(s, "PUT", large, strings.Repeat("x", 2*message.MaxData), "Idempotency-Key: k"); w.Code != 200 {
+		if w := ask(s, "PUT", large, strings.Repeat("x", 5*message.MaxData), "Idempotency-Key: k"); w.Code != 200 {
 			t.Fatalf("write: %d %s", w.Code, w.Body)
 		}
 	}
@@ -377,8 +377,8 @@ func TestIdempotencyKey(t *testing.T) {
 	for _, id := range h.ids {
 		seen[id]++
 	}
-	if len(h.ids) != 2*len(seen) || len(seen) != 3 { // the third is for the lookup of the allocation
-		t.Errorf("two writes of two pieces had the ids %v", h.ids)
+	if len(h.ids) != 2*len(seen) || len(seen) != 6 { // the sixth is for the lookup of the allocation
+		t.Errorf("two writes of five pieces had the ids %v", h.ids)
 	}
 	for _, row := range []struct{ method, path, body string }{
 		{"POST", "/v1/malloc", `{"size":10}`}, {"DELETE", "/v1/allocations/" + first, ""}, {"PUT", "/v1/memory/" + first, "x"},

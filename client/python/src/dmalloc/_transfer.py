@@ -3,35 +3,51 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
 from . import _wire
+from ._http import ProtocolError
 from ._interrupts import Flag, Task, is_interrupt, pass_interrupt, suppress, try_finally
 from ._transport import Transport
 from .errors import Error, OutcomeUnknown
 
 _P = TypeVar("_P")
 
-_PIECE = 1 << 20  # the largest write that a node applies atomically
-_REQUEST = 16 << 20  # large enough to amortize a request's lookups, and small enough to repeat
+_REQUEST = 4 << 20  # the largest write that a node applies atomically, and the largest read that it does not stream
+_TIMED = 16 << 20  # a larger read may take any time, as long as its bytes keep arriving
 _READERS = 4
-_WRITERS = 8  # a node writes the pieces of one request in turn, so only concurrent requests share a disk sync
+_WRITERS = 8  # concurrent requests share disk syncs
 
 
 def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]], handle: str | None = None) -> None:
-    """Fill each view from its address."""
+    """Fill each view from its address. Each is one request, because only a node can tell that it has read one state."""
 
     def fetch(part: tuple[int, memoryview], cancel: Flag | None) -> None:
         address, view = part
         path = f"/v1/memory/{_wire.location(address, handle)}"
-        transport.request("GET", path, query={"size": len(view)}, into=view, cancel=cancel)
+        try:
+            transport.request("GET", path, query={"size": len(view)}, into=view, slow=len(view) > _TIMED, cancel=cancel)
+        except Error as error:
+            if len(view) > _REQUEST and _was_cut_off(error):
+                error.message = (
+                    f"cannot read {len(view)} bytes at {address:#x}: the node cut its response off, as it does if the "
+                    f"bytes change during the read; read them when no one is writing, or at most 4 MiB at a time ({error})"
+                )
+                error.args = (error.message,)
+            raise
 
     transport.refuse_in_transaction("reading memory")
-    parts = list(_split(ranges))
+    parts = [(address, view) for address, view in ranges if view]
     if len(parts) > 1:
         transport = transport.fenced(concurrent=True)
     _run(fetch, parts, _READERS)
+
+
+def _was_cut_off(error: BaseException | None) -> bool:
+    while error is not None and not isinstance(error, ProtocolError):
+        error = error.__cause__
+    return error is not None
 
 
 def write(transport: Transport, base: int | str, offset: int, data: memoryview, handle: str | None = None) -> None:
@@ -46,9 +62,10 @@ def write(transport: Transport, base: int | str, offset: int, data: memoryview, 
             transport.request("PUT", _wire.path("/v1/memory", base), view, headers=headers, cancel=cancel)
 
     transport.refuse_in_transaction("writing memory")
-    if len(data) > _REQUEST:
+    parts = [(offset + start, data[start : start + _REQUEST]) for start in range(0, len(data), _REQUEST)]
+    if len(parts) > 1:
         transport = transport.fenced(concurrent=True)
-    write_parts(send, list(_split([(offset, data)])), len(data), atomic=len(data) <= _PIECE)
+    write_parts(send, parts, len(data), atomic=len(parts) <= 1)
 
 
 def write_parts(send: Callable[[_P, Flag | None], None], parts: Sequence[_P], size: int, atomic: bool) -> None:
@@ -59,12 +76,6 @@ def write_parts(send: Callable[[_P, Flag | None], None], parts: Sequence[_P], si
         if atomic or is_interrupt(error) or error.code not in ("unavailable", "timeout", "busy", "leased", "closed"):
             raise
         raise OutcomeUnknown(f"some of the {size} bytes may have been written: {error}") from error
-
-
-def _split(ranges: Iterable[tuple[int, memoryview]]) -> Iterator[tuple[int, memoryview]]:
-    for position, view in ranges:
-        for start in range(0, len(view), _REQUEST):
-            yield position + start, view[start : start + _REQUEST]
 
 
 def _run(function: Callable[[_P, Flag | None], None], parts: Iterable[_P], workers: int) -> None:

@@ -9,14 +9,20 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/command/longread"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/internal/sys/spool"
 	"dmalloc/message"
 )
 
-// A read or write is split into pieces of at most message.MaxData bytes (1 MiB), which is what one message to the cluster can
-// carry. Each piece is linearizable, but a request with several pieces is not atomic.
+// A read or write of up to message.MaxAtomic bytes (4 MiB) is one call to the heap. A longer read is streamed, and ends before its
+// last part if the parts are not from one state. A longer body waits in a temporary file until all of it has been checked, and is
+// then written in pieces.
+
+// streamedPart is the buffer of a longer read. It is small enough for the reserves of the server's memory (WEB11).
+const streamedPart = 3 * message.MaxData
 
 // writeResult is the response to a write. Index is the log index of its last piece. WriteBack is set if a part of it is only in the
 // cache of the node that holds a lease.
@@ -48,7 +54,8 @@ func memoryRoutes() []web.Route {
 			Method: "GET",
 			Path:   "/v1/memory/{addr}",
 			Name:   "read",
-			About:  "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range",
+			About: "read one state of the bytes. If more than 4 MiB are read and they change meanwhile, the response is cut off. " +
+				"With a Range header, the response is 206 and contains only that range",
 			Scope:  web.ScopeFull,
 			Role:   message.ReadOnly,
 			Ranged: true,
@@ -57,15 +64,15 @@ func memoryRoutes() []web.Route {
 			},
 			Status:      http.StatusOK,
 			ContentType: "application/octet-stream",
-			Codes:       memoryCodes,
+			Codes:       append([]message.Code{message.Conflict}, memoryCodes...),
 			Handler:     web.HandleRaw(read),
 		},
 		{
 			Method: "PUT",
 			Path:   "/v1/memory/{addr}",
 			Name:   "write",
-			About: "write the request body; each 1 MiB piece is linearizable. " +
-				"A body larger than 1 MiB requires Content-Length. " +
+			About: "write the request body, after all of it has arrived and been checked. Up to 4 MiB are written atomically. " +
+				"A larger body requires Content-Length. " +
 				"With Content-Range, the write starts at that offset from the address",
 			Scope:    web.ScopeFull,
 			Role:     message.ReadWrite,
@@ -203,7 +210,11 @@ func readShort(c *web.Call, a message.Addr, size uint64) error {
 // streamBytes sends bytes piece by piece. It delays the header until the first piece is read, because that may fail. part is the
 // Content-Range of a partial response, or "".
 func streamBytes(c *web.Call, a message.Addr, size uint64, part string) error {
-	n := int(min(size, message.MaxData))
+	n := int(size)
+	if size > message.MaxAtomic {
+		n = streamedPart
+		c.R = c.R.WithContext(longread.Begin(c.R.Context(), a, size))
+	}
 	if err := c.Reserve(n); err != nil {
 		return err
 	}
@@ -236,8 +247,7 @@ func readPiece(c *web.Call, p []byte, a message.Addr) error {
 	return web.HeapOf[Heap](c).ReadAt(ctx, p, a)
 }
 
-// write serves PUT /v1/memory/{addr}. The body must have a declared length, or fit into one piece. Otherwise an oversized body
-// would be detected only after its first pieces were written (WEB1).
+// write serves PUT /v1/memory/{addr}. It writes nothing until the whole body has been checked (WEB1).
 //
 // In the functions of a write, base is the address in the path, and x is its allocation. at is where the bytes go: base, plus
 // any offset from Content-Range.
@@ -260,17 +270,17 @@ func write(c *web.Call) error {
 		return err
 	}
 
-	if length < 0 {
-		return writeChunked(c, x, base, at, want)
+	if length <= message.MaxAtomic {
+		return writeWhole(c, x, base, at, want)
 	}
-	return writeSized(c, base, at, uint64(length))
+	return writeSpooled(c, base, at, uint64(length))
 }
 
 // writeTarget returns the address in the path, and the allocation that the write must fit into.
 //
 // A retry of a keyed request must get the stored result of its first attempt, even if the allocation has been freed since. A new
 // lookup would then fail before the retry reaches the company. So a keyed request does one of two things:
-//   - If it has a numeric address and writes a single piece, it skips the lookup.
+//   - If it has a numeric address and its write is atomic, it skips the lookup.
 //   - Otherwise it pins the lookups: the cluster stores their results under the key, and a retry gets those.
 func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) {
 	key, err := c.IdempotencyKey()
@@ -280,10 +290,10 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 	if key != "" {
 		ranges := c.R.Header.Values("Content-Range")
 		a, err = message.ParseAddr(c.Vars[0])
-		onePiece := len(ranges) == 0 && c.R.ContentLength <= message.MaxData
-		if err == nil && onePiece {
-			// The company itself checks that a single piece fits, so return a placeholder into which any piece fits.
-			return a, message.Allocation{Address: a, Size: message.MaxData}, nil
+		atomic := len(ranges) == 0 && c.R.ContentLength <= message.MaxAtomic
+		if err == nil && atomic {
+			// The heap itself checks that such a write fits, so return a placeholder into which any of them fits.
+			return a, message.Allocation{Address: a, Size: message.MaxAtomic}, nil
 		}
 
 		// Bind the key now, which pins the lookups below. The arguments of Bind identify the request. The whole body has not
@@ -307,14 +317,16 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 	return a, x, err
 }
 
-// writeChunked writes a body without a Content-Length. It must fit into one piece, and have want bytes unless want is -1.
-func writeChunked(c *web.Call, x message.Allocation, base, at message.Addr, want int64) error {
-	limit := min(c.Config().Limits.Body, message.MaxData)
+// writeWhole writes a body atomically. It must have want bytes, unless want is -1.
+func writeWhole(c *web.Call, x message.Allocation, base, at message.Addr, want int64) error {
+	limit := min(c.Config().Limits.Body, message.MaxAtomic)
 	b, err := c.ReceiveAll(c.Upload(), limit)
 	n := len(b)
 	switch {
 	case err != nil:
 		return err
+	case int64(n) < c.R.ContentLength:
+		return web.BodyError(io.ErrUnexpectedEOF)
 	case n == 0:
 		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", at)
 	case int64(n) > limit:
@@ -338,27 +350,21 @@ func writeChunked(c *web.Call, x message.Allocation, base, at message.Addr, want
 	return c.WriteJSON(http.StatusOK, writeResult{at, uint64(n), w.Index, w.WriteBack})
 }
 
-// writeSized writes a body of the given length, piece by piece.
-func writeSized(c *web.Call, base, at message.Addr, length uint64) error {
-	body := c.Upload()
-	var done uint64
-	all := writeResult{Address: at, Size: length}
-	var p []byte
-	for done < length {
-		n := int(min(message.MaxData, length-done))
-		body.Resume() // the time for writing the previous piece does not count against the sender
+// writeSpooled writes a body that is too long for one atomic write, piece by piece.
+func writeSpooled(c *web.Call, base, at message.Addr, length uint64) error {
+	f := spool.File{Account: spool.NewAccount(c.R.Context())}
+	defer f.Close()
+	if err := spoolBody(c, &f, length); err != nil {
+		return err
+	}
 
-		var err error
-		p, err = c.Receive(body, p, n)
-		switch {
-		case err != nil: // handled below
-		case len(p) < n:
-			err = web.BodyError(io.ErrUnexpectedEOF)
-		case done+uint64(n) == length: // any checksums that the client has sent must match before the last piece is written
-			err = body.Verify()
-		}
-		if err != nil {
-			return partialWriteError(c, err, done, length)
+	body := f.Section(0, f.Size())
+	buffer := make([]byte, message.MaxData) // in place of the one that spoolBody has reserved
+	all := writeResult{Address: at, Size: length}
+	for done := uint64(0); done < length; {
+		p := buffer[:min(message.MaxData, length-done)]
+		if _, err := io.ReadFull(body, p); err != nil {
+			return partialWriteError(c, message.Errorf(message.Unavailable, "%v; check this node's disk", err), done, length)
 		}
 
 		written, err := writePiece(c, p, base, at+message.Addr(done))

@@ -1,7 +1,7 @@
 // Package memory has the HTTP routes for allocations, reads, writes and atomic operations on the heap.
 //
-// Bytes are transferred in pieces of 1 MiB. Each piece is linearizable, but the whole transfer is not. A write is checked against its
-// allocation before the first piece, so one that does not fit changes nothing (WEB1). A partial write reports how much was written.
+// A read returns one state of its bytes, or is cut off. A write of up to 4 MiB is atomic. A write that does not fit, or whose body is
+// damaged or incomplete, changes nothing (WEB1). A longer write that fails halfway reports how much was written.
 //
 // The routes use the framework of package web. A handler made by web.Handle has two functions: the first validates the request
 // with a web.Decoder, which keeps the first error, and the second calls the node's client, a Heap. Vars has the values of the
