@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 
+	"dmalloc/internal/command/longread"
 	"dmalloc/message"
 )
 
@@ -99,12 +100,19 @@ func (t *task) annotate(i int, err error) error {
 	return &message.Error{Code: message.CodeOf(err), Text: kind + " " + a.String(), Err: err}
 }
 
-// readChunks reads all data at address i in order, and calls use for each chunk. p is valid until use returns.
+// readChunks reads all data at address i in order, and calls use for each chunk. p is valid until use returns. The chunks
+// are from one state of the data, unless readChunks fails.
 func (t *task) readChunks(ctx context.Context, i int, buf []byte, use func(p []byte) error) error {
 	size, err := t.size(ctx, i)
 	if err != nil {
 		return err
 	}
+	if a := t.request.Addresses[i]; a.Heap && size > message.MaxAtomic {
+		ctx = longread.Begin(ctx, message.Addr(a.Number), size)
+	} else if a.Heap && size > uint64(len(buf)) { // a single read succeeds even while others write
+		buf = make([]byte, size)
+	}
+
 	for offset := uint64(0); offset < size; {
 		if err := ctx.Err(); err != nil {
 			return err
