@@ -1,10 +1,21 @@
 package memory
 
-import "dmalloc/repl"
+import (
+	"dmalloc/internal/command/longread"
+	"dmalloc/message"
+	"dmalloc/repl"
+)
 
 // partSize is the size of one part of a long transfer. One part is read while another is written. The client sends a part as eight
 // messages.
 const partSize = 2 * repl.ChunkSize
+
+// asOneRead makes the command's reads of the parts of a range fail unless they return one state of it. Call end after the last.
+func asOneRead(c *repl.Call, a message.Addr, size uint64) (end func()) {
+	outer := c.Ctx
+	c.Ctx = longread.Begin(outer, a, size)
+	return func() { c.Ctx = outer }
+}
 
 // pipeline moves size bytes from fill to drain, part by part and in order. The two run concurrently, and it waits for both. If fill
 // fails, the earlier parts are still drained.
