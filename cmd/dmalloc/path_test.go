@@ -39,6 +39,9 @@ func TestGraphFlag(t *testing.T) {
 	if d.Set("cluster=") == nil || d.Set("") == nil {
 		t.Error("a picture without a file was taken")
 	}
+	if d.Set("cluster=heap.dot") == nil {
+		t.Error("two graphs were given one file")
+	}
 	for _, guess := range []string{"cluster", "election", "on"} {
 		if d.Set(guess) == nil {
 			t.Errorf("%s was taken as a file name", guess)

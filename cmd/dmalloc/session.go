@@ -188,6 +188,9 @@ func (d *graphFiles) Set(text string) error {
 			return err
 		}
 	}
+	if slices.ContainsFunc(*d, func(other graphFile) bool { return other.file == g.file && other != g }) {
+		return fmt.Errorf("%s already shows another graph; give each graph its own file", g.file)
+	}
 	*d = append(*d, g)
 	return nil
 }
