@@ -206,6 +206,7 @@ func copyOut(s *repl.Shell, c *repl.Call, a message.Addr, w io.Writer, size uint
 		return readParts(s, c, a, size, writeTo(w))
 	}
 
+	defer asOneRead(c, a, size)()
 	moved := progressCounter(c, size)
 	return inParallel(size, func(at uint64, p []byte) error {
 		ctx, cancel := c.TransferContext(size)
@@ -232,6 +233,7 @@ func progressCounter(c *repl.Call, size uint64) func(n int) {
 
 // readParts reads a range in parts and passes each to do, which must not retain it.
 func readParts(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, do func([]byte) error) error {
+	defer asOneRead(c, a, size)()
 	fill := func(at uint64, p []byte) error {
 		ctx, cancel := c.TransferContext(size)
 		defer cancel()
