@@ -51,14 +51,15 @@ func restartAdvice(sets [][]message.NodeID, states map[message.NodeID]string, ac
 }
 
 // Behind returns the companies in which one of the selected owners is not known to be up to date with a leader. It omits
-// a held company, in which nobody catches up by waiting.
+// a held company, in which nobody catches up by waiting. It includes a restored company that still waits for an owner.
 func (r Report) Behind(selected func(message.NodeID) bool) (behind []message.CompanyID) {
 	for _, c := range r.Companies {
 		impaired := slices.Concat(c.Missing, c.Broken, c.CutOff, c.CatchingUp)
 		lags := func(n message.NodeID) bool {
 			return selected(n) && (c.Leader == nil || slices.Contains(impaired, n))
 		}
-		if c.Why != Held && slices.ContainsFunc(c.Owners, lags) {
+		joins := c.Why == awaitsOwner || slices.ContainsFunc(c.CatchingUp, selected) // c.Owners omits a node that is joining
+		if c.Why != Held && (joins || slices.ContainsFunc(c.Owners, lags)) {
 			behind = append(behind, c.ID)
 		}
 	}

@@ -120,6 +120,9 @@ const AwaitsDirectory = "the elected owner has restarted, and cannot serve until
 // awaitsLeases is the Why of a company whose leader refuses requests, because some node may still have leases on its old data.
 const awaitsLeases = "after a restore or a recovery, the elected owner waits up to 31 s for all live nodes to drop their leases; check for broken links"
 
+// awaitsOwner is the Why of a restored company that has too few owners, as when a node was down during the restore.
+const awaitsOwner = "it has too few owners, and is waiting for another node to join"
+
 // electionMS is the time that a replica may need to find its leader.
 const electionMS = 1000
 
@@ -255,6 +258,9 @@ func (ev *evaluator) setState(c *Company, servers, absent []message.NodeID) []ne
 	case ev.lacksSpace(c.ID):
 		c.State = Degraded
 		c.Why = fmt.Sprintf("it should have %d owners, but no other node has space for it", ring.Wanted(ev.d, c.ID))
+	case ev.d.Company(c.ID).Image != "" && len(c.Owners) < ring.Wanted(ev.d, c.ID):
+		c.State = Degraded
+		c.Why = awaitsOwner
 	}
 	return nil
 }
