@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"context"
 	"errors"
 	"math"
 	"regexp"
@@ -314,6 +315,17 @@ func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 		}
 	}
 	return base + message.Addr(offset), nil
+}
+
+// ParseUnnamedAddress is ParseAddress for a word without a name, before its command has started. If the word is `_`, the request
+// must go through the handle that it returns.
+func (s *Shell) ParseUnnamedAddress(w Word) (a message.Addr, h message.Handle, err error) {
+	c := &Call{Ctx: byname.Begin(context.Background())}
+	a, err = s.ParseAddress(c, w)
+	if !byname.From(c.Ctx).Empty() {
+		h = s.last
+	}
+	return a, h, err
 }
 
 // ParsePosition is ParseAddress for an address that is not accessed, such as the start of a listing. Its offset is not limited.

@@ -52,6 +52,7 @@ const (
 type Op struct {
 	Kind       Kind
 	Address    message.Addr
+	Handle     message.Handle // of the allocation that Address must reach; zero for a bare address
 	Table, Key string
 	Data       []byte // what is stored, or the buffer for a read of memory
 }
@@ -117,6 +118,15 @@ func (r *Runner) Do(ctx context.Context, ops []Op, timeout time.Duration) []Answ
 
 // do is Do without the backoff. It returns neither answers nor an error if the ops cannot be grouped.
 func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Answer, error) {
+	handles := make([]message.Handle, len(ops))
+	for i, op := range ops {
+		handles[i] = op.Handle
+	}
+	ctx, err := client.WithHandles(ctx, handles...)
+	if err != nil {
+		return nil, err
+	}
+
 	limited, cancel := context.WithTimeout(ctx, timeout) // hasWriteLease and change derive their own limits from ctx
 	defer cancel()
 	d, err := r.cluster.Directory(limited)
