@@ -251,6 +251,9 @@
 // A read sends REGGET to a quorum. If all tags are equal, it returns the value. Otherwise it first writes back the largest tag
 // and its value with REGPUT, until a quorum has them.
 //
+// From format 10 on, a restore erases a user's register by writing the value registers.Tombstone. A client reports that value as
+// NotWritten, and REGLIST marks its row with "erased":true.
+//
 // A quorum is more than half of all replicas, including dead ones. While the registers move to other members, the configuration
 // lists those in its field next. An operation then needs a quorum of the old replicas and a quorum of the new ones.
 //

@@ -174,7 +174,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 		exit:  failedExit,
 	},
 	NotWritten: {
-		means: "The register has never been written. If you queried a single node, other nodes may still store a value.",
+		means: "The register has never been written, or a restore has undone all its writes. If you queried a single node, other nodes may still store a value.",
 		done:  nothingDone,
 		do:    "Run `reg r N` to read from a quorum, or `reg who N` to list the register's replicas.",
 		exit:  failedExit,

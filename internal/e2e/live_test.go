@@ -42,6 +42,7 @@ func start(t *testing.T, args ...string) *live {
 func drive(t *testing.T, dir string, cmd *exec.Cmd) *live {
 	t.Helper()
 	l := &live{t: t, dir: dir, cmd: cmd, err: new(bytes.Buffer)}
+	l.cmd.Args = append(l.cmd.Args, "--yes") // tests provoke errors, after which a script would refuse to kill a majority, for example
 	l.cmd.Dir, l.cmd.Env, l.cmd.Stderr = l.dir, append(os.Environ(), "HOME="+l.dir, "TMPDIR="+l.dir, "XDG_CONFIG_HOME="), l.err
 	var err error
 	if l.in, err = l.cmd.StdinPipe(); err != nil {

@@ -71,7 +71,7 @@ class Memory(abc.ABC):
         return len(view)
 
     def write(self, data: _wire.Buffer, offset: int = 0) -> None:
-        """Write a buffer, which must not change during the call. More than 1 MiB is not written atomically."""
+        """Write a buffer, which must not change during the call. Up to 4 MiB are written atomically."""
         view = _wire.byte_view(data)
         offset = self._check(offset, len(view))
         if view:
