@@ -435,8 +435,7 @@ func (in Start) Guess(o Options) (h Header, err error) {
 	next := c.at + 1
 	// A short first row is in doubt unless c.header has explained it by adding an empty name for a column of row names.
 	if next < len(c.rows) && c.isShort(c.at) && len(h.Names) == first.width {
-		const problem = "has one cell fewer than the rows, so it may be a header above row names, or a title"
-		return h, c.headerDoubt(problem, []int{c.at, next})
+		return h, c.shortDoubt()
 	}
 	afterGap := next + slices.IndexFunc(c.rows[next:], func(r sampledRow) bool { return r.gap }) // c.at if there is no gap
 	for _, i := range []int{next, afterGap} {
@@ -486,6 +485,14 @@ func (c candidate) dataDoubt() *Doubt {
 	if c.others == nil { // the file most likely has no header, so offer that first
 		slices.Reverse(doubt.Choices)
 	}
+	return doubt
+}
+
+// shortDoubt returns the Doubt about a first row that has one cell fewer than the rows below it.
+func (c candidate) shortDoubt() *Doubt {
+	const problem = "has one cell fewer than the rows; if it is the header, add the missing name"
+	doubt := c.headerDoubt(problem, []int{c.at, c.at + 1})
+	doubt.Choices[0].Meaning = "a header that omits the first column, which has row names"
 	return doubt
 }
 

@@ -22,12 +22,6 @@ type Notation struct {
 // zeroGroup matches a group with a leading zero, which the elements of a list would not have.
 var zeroGroup = regexp.MustCompile(`[.,]0`)
 
-// IsZeroEnded reports whether s is like 3.10, which a number would shorten to 3.1.
-func IsZeroEnded(s string) bool {
-	integer, fraction, _ := strings.Cut(s, ".")
-	return len(fraction) > 1 && strings.HasSuffix(fraction, "0") && IsDigits(integer) && IsDigits(fraction)
-}
-
 // Add records a cell. written is its text, number is its value in JSON's notation, and describe describes it for a message.
 func (n *Notation) Add(written, number string, describe func() string) {
 	_, fraction, hasFraction := strings.Cut(number, ".")
@@ -57,12 +51,12 @@ func (n *Notation) Add(written, number string, describe func() string) {
 }
 
 // Doubt describes a cell that may lose information as a number, or returns "". Trailing zeros carry none if all cells have the same
-// number of decimals. suspect says that the column also has integers, or that its quotes mark it as text.
-func (n *Notation) Doubt(suspect bool) string {
+// number of decimals. hasIntegers says that the column also has integers.
+func (n *Notation) Doubt(hasIntegers bool) string {
 	switch {
 	case n.Unusual != "":
 		return n.Unusual
-	case n.zeroEnded != "" && n.zerosMayMatter(suspect):
+	case n.zeroEnded != "" && n.zerosMayMatter(hasIntegers):
 		return n.zeroEnded
 	case !n.thousands && !n.formatted: // nothing proves that the separators are only formatting
 		return n.Grouped
@@ -71,10 +65,10 @@ func (n *Notation) Doubt(suspect bool) string {
 }
 
 // zerosMayMatter reports whether the trailing zeros of the column's fractions may be more than formatting. They may if the number
-// of decimals varies, as in 1.9 and 1.10, or if the column is suspect and all of its fractions could be versions.
-func (n *Notation) zerosMayMatter(suspect bool) bool {
+// of decimals varies, as in 1.9 and 1.10, or if the column has integers and all of its fractions could be versions.
+func (n *Notation) zerosMayMatter(hasIntegers bool) bool {
 	if n.formatted {
 		return false
 	}
-	return n.varied || (suspect && !n.padded)
+	return n.varied || (hasIntegers && !n.padded)
 }

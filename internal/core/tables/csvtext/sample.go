@@ -41,6 +41,7 @@ type Header struct {
 	Body      int      // the number of lines above the first row of data
 	Quoted    bool     // the first name is quoted
 	AllQuoted bool     // every cell of the sample is quoted, so quotes do not tell empty text from a missing value
+	RowNames  bool     // the line is one cell short, and the first of Names was added for a column of row names
 	Assumed   bool     // the line may be a row; it counts as the header only because most files have one
 	Export    bool     // dmalloc may have exported the file, so every line that can be a row is one
 }
@@ -266,8 +267,8 @@ func (s sample) hasRowNames(at int, o Options) bool {
 	if o.Header != "" || mayBeTitle {
 		return false
 	}
-	// Under an unquoted header, the extra comma in each row may also be a decimal comma, or part of a text.
-	if !row.quoted && s.Delimiter == ',' {
+	// R quotes the header and the row names. In any other file, the column without a name may as well be the last one.
+	if !row.quoted || !s.rows[at+1].quoted {
 		return false
 	}
 	return s.judge(at+1) == likeData // otherwise the next row may be the header, and this one a title
@@ -296,6 +297,7 @@ func (s sample) header(at int, o Options) Header {
 	copy(h.Names, row.cells)
 	if s.hasRowNames(at, o) {
 		h.Names = slices.Insert(h.Names, 0, "")
+		h.RowNames = true
 	}
 	h.Export = s.isExport(at)
 	return h

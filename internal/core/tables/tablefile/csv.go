@@ -98,8 +98,9 @@ func appendValueCell(b []byte, c column, v any) ([]byte, error) {
 	case uint64:
 		return strconv.AppendUint(b, v, 10), nil
 	case string:
-		if c.typ.Kind() == "text" && csvtext.IsZeroEnded(v) { // text such as 3.10; the quotes tell Infer that it is not a number
-			return strconv.AppendQuote(b, v), nil
+		// Quotes keep Infer from changing text such as 3.10 (TABLEFILE6). TextCell has already marked the text if it differs.
+		if c.typ.Kind() == "text" && needsProtection(v) && csvtext.TextCell(v, true) == v {
+			return append(b, `"`+v+`"`...), nil
 		}
 		if c.typ.Kind() != "any" {
 			return append(b, csvtext.TextCell(v, !c.optional)...), nil
@@ -185,6 +186,9 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 	notes := slices.Concat(f.notes, l.notes)
 	if h.Line == 0 && f.header == nil { // the file has no header, and the table existed before
 		notes = append(notes, "read the cells in the order "+Argument(strings.Join(h.Names, ",")))
+	}
+	if h.RowNames {
+		notes = append(notes, fmt.Sprintf("line %d has one cell fewer than the rows, so their first cells were read as row names", h.Line))
 	}
 	if note := f.options.provenMarks.note; note != "" { // some column took its decimal mark from the others
 		notes = append(notes, note)
@@ -489,7 +493,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 		return trimmed, nil // Import refuses it, with the usual message
 	case kind == "ref" || kind == "null":
 		return trimmed, nil
-	case kind == "any" && !isJSONCell(text):
+	case kind == "any" && (!isJSONCell(text) || r.staysText(text, at)):
 		return text, nil
 	case trimmed == "TRUE" || trimmed == "FALSE": // JSON's true and false, as a spreadsheet saves them
 		return trimmed == "TRUE", nil
@@ -502,6 +506,15 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 		return nil, invalid("%s", problem)
 	}
 	return shortenFloats(v, func() {}), nil // drops needless digits; the callback would report each change
+}
+
+// staysText reports whether a cell of the type any is quoted, and would read back differently as a number or a boolean (TABLEFILE6).
+func (r *csvReader) staysText(text string, at int) bool {
+	if !r.isQuoted(at) || readsBack(text) {
+		return false
+	}
+	word := strings.TrimSpace(text)
+	return isBoolean(word) || (r.options.Decimal == "" && csvtext.IsNumeric(word))
 }
 
 // number converts s, the text of the cell with the index at, to JSON's notation. fractional is false if the table requires an

@@ -24,7 +24,7 @@ func TestEachColumnHasItsDecimalMark(t *testing.T) {
 	for file, want := range map[string]string{
 		"key\ta\tb\nx\t3,4\t1.250\n":                        asks,
 		"key,a,b\nx,\"19,99\",1.250\ny,\"5,90\",12.300\n":   asks,
-		"key,a,b\nx,3.4,\"1,050\"\n":                        asks,
+		"key;a;b\nx;3.4;1,050\n":                            asks,
 		"key;a;b\nx;3;1.250\n" + filler + "y;3,4;1\n":       asks,
 		"key;a;b\nx;1.234;1.234\n" + filler + "y;2,5;2.5\n": "x,1234,1.234 /",
 		"key,a,b\nx,\"2,5\",1.234\ny,1,2.5\n":               ",1.234 /",
@@ -110,8 +110,8 @@ func markThatExplains(cells []string, file string) (mark string) {
 
 func TestTrailingZeros(t *testing.T) {
 	for cells, want := range map[string]string{
-		"19.99 5.90": "float", `"19.99" "5.90"`: "float", "5.90": "float", "1.250 2.125": "float",
-		"1.10 1.9": "text", "1.10 2": "text", "01.10 02.25": "text", `"3.10" 3.11`: "text",
+		"19.99 5.90": "float", "5.90": "float", "1.250 2.125": "float",
+		"1.10 1.9": "text", "1.10 2": "text", "01.10 02.25": "text", `"3.10" 3.11`: "text", `"19.99" "5.90"`: "text",
 	} {
 		if got := created(t, "id,value\na,"+strings.ReplaceAll(cells, " ", "\nb,")); !strings.HasPrefix(got, `"`+want) {
 			t.Errorf("%s: got %s, want %s", cells, got, want)

@@ -75,7 +75,7 @@ func TestOneReadingOrAQuestion(t *testing.T) {
 		{",x\n0,5\n", "", "column1,x / 0,5"},
 		{",id,n\n,a,5\n", "", "id,n / a,5"},
 		{"\"name\" \"age\"\n\"1\" \"Ann Lee\" 30\n\"2\" \"bob\" 41\n", "", "column1,age,name / 1,30,Ann Lee / 2,41,bob"},
-		{"mpg\tcyl\nMazda\t21\t6\nFiat\t32\t4\n", "", "column1,cyl,mpg / Mazda,6,21 / Fiat,4,32"},
+		{"mpg\tcyl\nMazda\t21\t6\nFiat\t32\t4\n", "header=1", "column1,cyl,mpg / Mazda,6,21 / Fiat,4,32"},
 		{"name,age\n1,ann,30\n2,bob,41\n", "header=1", "column1,age,name / 1,30,ann / 2,41,bob"},
 		// Titles and comments
 		{"Staff\nname,city\nann,Leeds\n", "delimiter=comma", "name,city / ann,Leeds"},

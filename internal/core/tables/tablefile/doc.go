@@ -18,6 +18,8 @@
 //	            a [Question]. The caller sets the option that it names, and opens the file again.
 //	TABLEFILE4  An error in a row names its line and, if one cell or character is at fault, its column.
 //	TABLEFILE5  The [Report] counts every line that is skipped, and every cell that is not stored as it is written.
+//	TABLEFILE6  A quoted cell is never stored as a number or a boolean that reads back differently, unless the table's type or the
+//	            option Decimal says so.
 //
 // testdata/corpus.txt pins the results for files as common programs write them. They must not change from one release to the next.
 //

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"dmalloc/internal/core/tables"
@@ -24,6 +25,7 @@ import (
 //	hello         cells, words
 //
 // A column of numbers may still stay text, because its cells may mean something else: 3.10 may be a version, and 1,234 a list.
+// A quoted cell that would change keeps it text too (TABLEFILE6).
 // add collects the signs of that, and settleTypes (infer.go) judges them after the pass.
 //
 // A field that "describes" a cell holds its position and text for a message, and is "" if there is no such cell.
@@ -39,13 +41,11 @@ type evidence struct {
 	hasTime                 bool // some cell is a time with its zone; findSpecial uses this and deadlines
 
 	// With these, settleTypes decides whether a column of numbers stays text.
-	numbers         *numbers         // reads the column's numbers, and tracks their decimal mark
-	notation        csvtext.Notation // finds the cells that would lose information as numbers
-	unlikeExport    bool             // the quotes differ from an export's, which quotes numeric text if it is like 3.10
-	quotedZeroEnded bool             // some cell is like "3.10", with the quotes
-	bareValue       bool             // some number, date or boolean has no quotes
-	firstComma      string           // describes a cell that stays text, but would be a number with a decimal comma
-	doubt           string           // the decision of settleTypes: it describes the cell that keeps the column text
+	numbers      *numbers         // reads the column's numbers, and tracks their decimal mark
+	notation     csvtext.Notation // finds the cells that would lose information as numbers
+	firstChanged string           // describes a quoted cell that would read back differently in any type but text
+	firstComma   string           // describes a cell that stays text, but would be a number with a decimal comma
+	doubt        string           // the decision of settleTypes: it describes the cell that keeps the column text
 
 	// Words are the cells that do not even look like numbers.
 	words      int
@@ -63,11 +63,20 @@ var zonedTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d[Tt ][\d:.,]+([Zz]|[-+]\d\d:
 
 var floatType, _ = tables.ParseType([]byte("float"))
 
-// add examines one cell. null says that it stands for a missing value, and text that the file marks it as text, usually by
-// quotes. where returns its position.
-func (e *evidence) add(cell string, null, text bool, where func() string) {
+// add examines cell i of the current row.
+func (e *evidence) add(r *records, i int) {
+	cell := r.cell(i)
 	written := strings.TrimSpace(cell)
+	null := r.isNull(i)
+	where := func() string { return r.where(i) }
 	describe := func() string { return where() + ": " + message.Quote(written) }
+
+	protected := r.isQuoted(i) && !null && cell != "" && e.firstChanged == ""
+	if protected && !readsBack(cell) {
+		e.firstChanged = where() + ": " + message.Quote(cell)
+		protected = false
+	}
+
 	switch {
 	case null && written != "":
 		e.nulls++
@@ -77,7 +86,7 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		if e.empties == 1 {
 			e.firstEmpty = where()
 		}
-		if text {
+		if r.isText(i) {
 			e.emptyTexts++
 		}
 		return
@@ -87,7 +96,6 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 
 	earlierCells := e.cells // those before this one
 	e.cells++
-	e.noteQuotes(written, text)
 	s := csvtext.UsualNotation(written) // rewrites full-width digits, and negative numbers such as (35)
 	if s != written && e.notation.Unusual == "" {
 		e.notation.Unusual = describe()
@@ -130,8 +138,6 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		return
 	}
 
-	e.unlikeExport = e.unlikeExport || text != csvtext.IsZeroEnded(s) // it is quoted but not like 3.10, or the reverse
-
 	// Count the types that the number fits. n is the number in JSON's notation; true says that it may have a fraction.
 	if n := e.numbers.read(s, true, where); n != "" {
 		if isInt64(n) {
@@ -146,19 +152,26 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		if n != "0" || e.numbers.commaFile {
 			e.notation.Add(s, n, describe)
 		}
+		if protected && n != "0" && n != s { // such as "1.234" in a file that has decimal commas
+			e.firstChanged = describe()
+		}
 	}
 }
 
-// noteQuotes records whether the file uses quotes to tell text from other values. Only an unquoted number, date or boolean counts
-// as a sign of that. An unquoted word does not, because even programs that quote every cell write NULL without quotes.
-func (e *evidence) noteQuotes(cell string, quoted bool) {
-	switch {
-	case quoted:
-		e.quotedZeroEnded = e.quotedZeroEnded || csvtext.IsZeroEnded(cell)
-	case !e.bareValue:
-		first := strings.TrimLeft(cell, "-.")
-		e.bareValue = isBoolean(cell) || (first != "" && csvtext.IsDigits(first[:1]))
+// readsBack reports whether s is a number or a boolean exactly as an export writes it.
+func readsBack(s string) bool {
+	if s == "true" || s == "false" || csvtext.IsPlainInteger(s) {
+		return true
 	}
+	f, err := strconv.ParseFloat(s, 64)
+	return err == nil && csvtext.IsNumeric(s) && csvtext.FormatFloat(f) == s
+}
+
+// needsProtection reports whether Infer may take a text for a number or a boolean that reads back differently, unless it is quoted.
+func needsProtection(s string) bool {
+	word := strings.TrimSpace(s)
+	mayBeNumber := strings.ContainsAny(word, "0123456789") && csvtext.IsNumeric(word) && !identifier.MatchString(word)
+	return (mayBeNumber || isBoolean(word)) && !readsBack(s)
 }
 
 func isBoolean(word string) bool {
@@ -212,6 +225,8 @@ func (e *evidence) isNumber() bool { return e.kind() == "int" || e.kind() == "fl
 // that applies wins. It returns "" if there is nothing to explain.
 func (e *evidence) whyText(o Options) (reason, first string) {
 	switch {
+	case e.doubt != "" && e.bools > 0:
+		return "quoted cells would change as booleans; if they are booleans, drop the table and create it with that type", e.doubt
 	case e.doubt != "":
 		return `cells may be versions, lists or labels; ` +
 			`if they are numbers, drop the table and set the option "decimal" to point or comma`, e.doubt

@@ -1,6 +1,7 @@
 package tablefile
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -141,7 +142,7 @@ func (f *File) inferCSV() (d Definition, err error) {
 	}
 	err = r.each(func() error {
 		for i := range x.columns {
-			x.columns[i].add(r.cell(i), r.isNull(i), r.isText(i), func() string { return r.where(i) })
+			x.columns[i].add(r, i)
 		}
 		return nil
 	})
@@ -298,22 +299,20 @@ func (x *inference) holdsValues(i int) bool {
 // It also settles the decimal marks. A number such as 1,234 is ambiguous, and leaves an open Question in its column's numbers.
 // settleTypes drops the questions that do not matter, and x.numbers.end returns one that remains.
 func (x *inference) settleTypes(o Options) (notes []string, err error) {
-	// A file that leaves some numbers without quotes uses its quotes to mark text.
-	leavesValuesBare := slices.ContainsFunc(x.columns, func(e evidence) bool { return e.bareValue })
 	for i := range x.columns {
 		e := &x.columns[i]
-		if o.Decimal == "" && e.isNumber() { // a user who sets the option Decimal has said that the cells are numbers
-			// A cell such as 3.10 is more likely to be text if the column also has plain integers, or if the quotes suggest so:
-			// the cell is quoted although other values are bare, or the file is quoted exactly as an export of text would be.
-			quotedAsText := leavesValuesBare && e.quotedZeroEnded
-			quotedAsInExport := x.Delimiter == ',' && !x.Quoted && !e.unlikeExport
-			e.doubt = e.notation.Doubt(e.plainInts > 0 || quotedAsText || quotedAsInExport)
+		switch {
+		case e.kind() == "bool":
+			e.doubt = e.firstChanged
+		case e.isNumber() && o.Decimal == "": // a user who sets the option Decimal has said that the cells are numbers
+			e.doubt = cmp.Or(e.firstChanged, e.notation.Doubt(e.plainInts > 0))
 		}
 		if !x.holdsValues(i) || !e.isNumber() {
 			// The column is not stored as numbers, so drop its question about the decimal mark. Keep whether it may have decimal
 			// commas, which casts doubt on the mark of the other columns.
 			mostlyNumbers := !e.otherWords || 2*e.words <= e.cells // its words are all like NA, or at most half of its cells
-			*e.numbers = numbers{mark: e.numbers.mark, maybeComma: e.firstComma != "" && mostlyNumbers}
+			hasComma := e.firstComma != "" || (e.numbers.comma && e.firstChanged != "")
+			*e.numbers = numbers{mark: e.numbers.mark, maybeComma: hasComma && mostlyNumbers}
 		}
 	}
 
@@ -351,7 +350,7 @@ func (f *File) inferKey(x *inference) (string, error) {
 		// A key column is an int only if every row has an integer there, written as a program prints it.
 		kind := "text"
 		e := x.columns[i]
-		if e.cells > 0 && e.plainInts == e.cells && e.empties+e.nulls == 0 {
+		if e.cells > 0 && e.plainInts == e.cells && e.empties+e.nulls == 0 && e.firstChanged == "" {
 			kind = "int"
 		}
 		if e.empties > 0 && len(x.key) == 1 {

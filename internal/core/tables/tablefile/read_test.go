@@ -123,7 +123,7 @@ func TestInferKeepsValues(t *testing.T) {
 		{"id,version,python,list,ports,date\na,1.10,3.10,\"10,20,300\",\"80,443\",2030-01-31\nb,1.1,3.9,\"11,21,301\",22,2030-02-01\n", "id:text",
 			`{"date":"text","list":"text","ports":"text","python":"text","version":"text"}`},
 		{"id,price,pandas,people,c,digits\na,12.50,5.0,\"1,050\",0.10000000000000001,0.12345678901234567890\nb,3.00,5.25,\"7,000,000\",1.000000000000000056e-01,1\n", "id:text",
-			`{"c":"float","digits":"text","pandas":"float","people":"int","price":"float"}`},
+			`{"c":"float","digits":"text","pandas":"float","people":"text","price":"float"}`},
 		{"id,ubuntu,age,note\na,22.04,18-,(1)\nb,22.10,65-,(2)\nc,20,40,\n", "id:text", `{"age":"text","note":"text?","ubuntu":"text"}`},
 		{"id;version;n\na;1.10;1.5\nb;1.1;1.234\n", "id:text", `{"n":"float","version":"text"}`},
 		{"id,n\na,\"1,000\"\n", "id:text", `{"n":"text"}`},

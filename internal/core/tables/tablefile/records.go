@@ -203,6 +203,9 @@ func (r *records) isNull(i int) bool {
 	return slices.Contains(r.options.Null, strings.TrimSpace(r.Cells[i]))
 }
 
+// isQuoted reports whether a cell of the current row is written in quotes.
+func (r *records) isQuoted(i int) bool { return i >= 0 && i < len(r.Cells) && r.Spans[i].Quoted }
+
 // isText reports whether a cell is text even if it is blank, because the file writes a missing value in another way.
 func (r *records) isText(i int) bool {
 	if i < 0 || i >= len(r.Cells) {

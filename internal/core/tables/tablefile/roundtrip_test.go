@@ -266,7 +266,7 @@ func TestExportsCreateTheirTable(t *testing.T) {
 
 func TestExportedTextSurvivesInference(t *testing.T) {
 	for _, name := range []string{"t", "expires", "_expires"} {
-		for _, text := range []string{"", " ", "3.10", "007", "01.50", "2020-01-01T00:00:00.000Z"} {
+		for _, text := range []string{"", " ", "3.10", "2.0", "-1.10", "4.00", "TRUE", "5 ", "1,050", "1'050", ".5", "0.10000000000000001", "007", "01.50", "2020-01-01T00:00:00.000Z"} {
 			s := schema(t, "text", `{"`+name+`":"text"}`)
 			key, _ := s.Key.Encode("a")
 			value, _ := s.Type.Encode(map[string]any{name: text})
