@@ -9,6 +9,7 @@ import { idOf, parseOptions } from "./arguments.js";
 import { about, addSender, blank, discard, edit, refusal, shown, unsaved } from "./copy.js";
 import { behindAll, replay } from "./document.js";
 import { draw, Link, space } from "./link.js";
+import { writtenMembers } from "./numbers.js";
 import { checkRoom, copyMembers, deepFreeze, isId, makeEntry, maxIdBytes } from "./values.js";
 
 /** @typedef {import("./copy.js").Copy} Copy */
@@ -150,7 +151,7 @@ class List extends EventTarget {
     }
     const old = this.get(id);
     if (old) {
-      this.#change(old, { ...old, ...changed, _id: id }, which);
+      this.#change(old, { ...writtenMembers(old), ...changed, _id: id }, which);
     }
     return Boolean(old);
   }

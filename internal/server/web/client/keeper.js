@@ -1,10 +1,28 @@
 // Keeps copies where a reload and other tabs find them: in IndexedDB, or in this tab's memory where the browser has none.
 
 import { blank, unsaved } from "./copy.js";
+import { listNumbers, restoreNumbers } from "./numbers.js";
 
 /** @typedef {import("./copy.js").Copy} Copy */
 
 const store = "copies";
+
+/** @param {Copy} copy */
+function toRecord(copy) {
+  return { ...copy, numbers: listNumbers(copy), unsaved: unsaved(copy).length ? 1 : undefined }; // the index omits undefined
+}
+
+/**
+ * @param {Copy & {numbers?: import("./numbers.js").KeptNumber[]}} record
+ * @returns {Copy}
+ */
+function fromRecord({ numbers, ...copy }) {
+  if (!numbers) { // an earlier client.js has stored it, and may have rounded its numbers
+    return { ...copy, stale: true };
+  }
+  restoreNumbers(numbers);
+  return copy;
+}
 
 export class Keeper {
   /** The copies of this tab's documents, for the case that the browser keeps nothing, or no more. @type {Map<string, Copy>} */
@@ -44,10 +62,10 @@ export class Keeper {
         /** @type {Copy} */
         let next;
         reading.onsuccess = () => {
-          const old = reading.result ?? blank(name);
+          const old = reading.result ? fromRecord(reading.result) : blank(name);
           next = step ? step(old) : old;
           if (next !== old) {
-            copies.put({ ...next, unsaved: unsaved(next).length ? 1 : undefined }); // the index has those that are not undefined
+            copies.put(toRecord(next));
           }
         };
         all.oncomplete = () => resolve(next);
@@ -83,7 +101,7 @@ export class Keeper {
     const database = await this.database;
     return database ? new Promise((resolve) => {
       const reading = database.transaction(store).objectStore(store).index("unsaved").getAll();
-      reading.onsuccess = () => resolve(reading.result);
+      reading.onsuccess = () => resolve(reading.result.map(fromRecord));
       reading.onerror = () => resolve([]);
     }) : [...this.seen.values()].filter((copy) => unsaved(copy).length);
   }

@@ -5,6 +5,7 @@ import { addSender, answered, blank, gone, heard, maySend, refusal, refuse, take
 import { crc, hash } from "./document.js";
 import { EventParser } from "./events.js";
 import { Keeper } from "./keeper.js";
+import { parseExactly, stringifyExactly } from "./numbers.js";
 
 /** @typedef {import("./copy.js").Copy} Copy */
 /** @typedef {{hear: (copy: Copy) => void, tell: () => void}} Listener */
@@ -303,7 +304,7 @@ export class Link {
       return;
     }
     try {
-      const data = JSON.parse(text);
+      const data = parseExactly(text);
       if (data.name) {
         const { stale } = await this.update(data.name, (copy) => heard(copy, kind, data));
         if (!stale) {
@@ -455,7 +456,8 @@ export class Link {
       const { id, rev, changes } = sent;
       const visit = this.#visit.signal;
       try {
-        const answer = await (await this.ask("PATCH", documentPath(name), { rev, changes, changes_id: id })).json();
+        const response = await this.ask("PATCH", documentPath(name), { rev, changes, changes_id: id });
+        const answer = parseExactly(await response.text());
         if (!unsaved(await this.update(name, (copy) => answered(copy, id, answer, Date.now()))).length) {
           break;
         }
@@ -487,7 +489,7 @@ export class Link {
    * @param {AbortSignal} [signal]
    */
   async ask(method, path, body, signal) {
-    const bytes = body && new TextEncoder().encode(JSON.stringify(body));
+    const bytes = body && new TextEncoder().encode(stringifyExactly(body));
     // A page cannot see how much of a body has been sent.
     signal ??= AbortSignal.any([this.#visit.signal, AbortSignal.timeout(patience + Math.ceil((bytes?.length ?? 0) / slowestLink))]);
     const answer = await fetch(`${this.nodes[0]}/${path}`, {

@@ -1,6 +1,8 @@
 // Checks the values that a page passes, before they become edits. An entry is a deeply frozen JSON copy, so the only way to change
 // what a page shows is an edit, and every edit is sent. What a node would refuse or JSON would alter throws at the call.
 
+import { asWritten, isRawJSON, isRawNumber, parseExactly, stringifyExactly, writtenMembers } from "./numbers.js";
+
 /** @typedef {import("./document.js").Entry} Entry */
 
 // The limits of package document. A Go test compares them.
@@ -24,7 +26,7 @@ export function isId(id) {
 
 /**
  * Copies a value as JSON.stringify would, but throws where that would drop or replace something. Members that are undefined stay
- * undefined, which `set` needs in order to remove them.
+ * undefined, which `set` needs in order to remove them. A number that JavaScript would write differently becomes raw JSON.
  * @param {any} given
  * @param {string} path names the value in errors
  * @param {object[]} parents
@@ -36,13 +38,13 @@ function copyJSON(given, path, parents, count) {
     throw new RangeError(`the entry is larger than a document's limit of ${maxContentBytes} bytes`);
   }
   const value = typeof given?.toJSON === "function" ? given.toJSON() ?? NaN : given; // an invalid Date gives null
-  if (value === null || ["string", "boolean"].includes(typeof value) || Number.isFinite(value)) {
+  if (value === null || ["string", "boolean"].includes(typeof value) || Number.isFinite(value) || isRawNumber(value)) {
     return value;
   }
   if (parents.includes(value)) {
     throw new TypeError(`cannot store ${path}: it contains itself`);
   }
-  const type = typeName(value);
+  const type = isRawJSON(value) ? "raw JSON other than a number" : typeName(value);
   if (type !== "Array" && type !== "Object") {
     throw new TypeError(`cannot store ${path}: ${type === "Number" ? given : type} is not a JSON value; convert it first`);
   }
@@ -50,9 +52,11 @@ function copyJSON(given, path, parents, count) {
     throw new RangeError(`cannot store ${path}: it is nested more than ${maxDepth} levels deep`);
   }
   const inside = [...parents, value];
+  /** @type {(key: string, x: unknown, name: string) => any} */
+  const copyMember = (key, x, name) => copyJSON(asWritten(value, key, x), path + name, inside, count);
   return type === "Array"
-    ? Array.from(value, (x, i) => copyJSON(x, `${path}[${i}]`, inside, count))
-    : Object.fromEntries(Object.entries(value).map(([name, x]) => [name, x === undefined ? x : copyJSON(x, `${path}.${name}`, inside, count)]));
+    ? Array.from(value, (x, i) => copyMember(String(i), x, `[${i}]`))
+    : Object.fromEntries(Object.entries(value).map(([name, x]) => [name, x === undefined ? x : copyMember(name, x, `.${name}`)]));
 }
 
 /** @param {unknown} value */
@@ -67,7 +71,7 @@ export function typeName(value) {
  */
 export function copyMembers(given) {
   const members = given && copyJSON(given, "entry", [], { values: 0 });
-  if (typeName(members) !== "Object") {
+  if (typeName(members) !== "Object" || isRawJSON(members)) {
     throw new TypeError(`an entry must be an object such as {text: "milk"}, not ${typeName(given)}`);
   }
   return members;
@@ -84,7 +88,7 @@ export function makeEntry(members, _sig) {
   if (!isId(_id)) {
     throw new TypeError(`_id must be a well-formed string of 1 to ${maxIdBytes} bytes`);
   }
-  return JSON.parse(JSON.stringify({ _id, _sig, ...body }));
+  return parseExactly(JSON.stringify({ _id, _sig, ...body }));
 }
 
 /** @type {WeakMap<Entry, number>} */
@@ -96,8 +100,8 @@ const sizes = new WeakMap();
  */
 function storedSize(entry) {
   if (!sizes.has(entry)) {
-    const { _id, _sig, ...body } = entry;
-    const n = byteLength(JSON.stringify(body));
+    const { _id, _sig, ...body } = writtenMembers(entry);
+    const n = byteLength(stringifyExactly(body));
     sizes.set(entry, 3 + byteLength(_id + _sig) + (n > 2 ? n : 0) + Number(n >= 2 ** 7) + Number(n >= 2 ** 14));
   }
   return /** @type {number} */ (sizes.get(entry));

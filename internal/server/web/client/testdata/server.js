@@ -202,7 +202,7 @@ export class Cluster {
     const path = String(q.url);
     this.asked.push(`${q.method} ${path}`);
     const say = (/** @type {number} */ status, /** @type {any} */ body) => a.writeHead(status, { "Content-Type": "application/json" }).end(JSON.stringify(body));
-    const body = text && JSON.parse(text);
+    const body = text && JSON.parse(text, keepNumber);
     const token = q.headers.authorization?.slice("Bearer ".length) ?? "";
     /** @type {string[]} */
     const names = q.method === "PATCH" ? [path.split("/").slice(3).join("/")] : (body.documents ?? []).map((/** @type {string[]} */ [name]) => name);
@@ -263,4 +263,14 @@ export class Cluster {
     this.streams.add(later);
     a.on("close", () => this.streams.delete(later));
   }
+}
+
+/**
+ * A reviver that keeps numbers as they are written, as a node does.
+ * @param {string} _key
+ * @param {unknown} value
+ * @param {{source?: string}} [context]
+ */
+function keepNumber(_key, value, context) {
+  return typeof value === "number" && String(value) !== context?.source ? /** @type {any} */ (JSON).rawJSON(context?.source) : value;
 }
