@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Container, Iterator, Mapping
 from typing import Any, TypeVar
 
-from . import _clock, _wire, errors
+from . import _clock, _numbers, _wire, errors
 from ._config import Endpoint
 from ._discovery import OTHER_CLUSTER
 from ._http import Connection, ProtocolError
@@ -84,7 +84,7 @@ class Response:
 
     def json(self) -> Any:
         try:
-            return json.loads(self.body.decode()) if self.body else None
+            return _numbers.loads(self.body.decode()) if self.body else None
         except ValueError as error:
             pass_interrupt(error)
         raise errors.Error(f"the response is not JSON: {self.body[:80]!r}; check the nodes' addresses")
