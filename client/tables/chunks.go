@@ -132,10 +132,15 @@ func (tc *TableClient) load(
 	}
 
 	st := tc.store
-	if st.Key() != nil && !st.InTx(ctx) {
+	keyed := st.Key() != nil && !st.InTx(ctx)
+	var sum [sha256.Size]byte
+	if keyed {
 		// The caller has not read the stream, so it may use one idempotency key for two different values. Derive a key that also
 		// depends on what was read.
-		sum := sha256.Sum256(first)
+		sum, err = valueSum(ctx, st, first)
+		if err != nil {
+			return row, err
+		}
 		st = idempotency.Subkey(st, string(sum[:]))
 	}
 
@@ -146,6 +151,11 @@ func (tc *TableClient) load(
 		}
 
 		t, kind := s.NewestType()
+		st := st
+		if keyed && t.IsBytes() {
+			st = keyedByBytes(st, first, sum)
+		}
+
 		exceedsMessage := len(first) > message.MaxValue
 		// The first case that matches decides. What matches none is a value of bytes that is stored whole, after the switch.
 		switch {

@@ -212,7 +212,7 @@ func TestBatchPutOptions(t *testing.T) {
 
 // A key that is reused for another batch must not get the first one's results.
 func TestBatchKeysDependOnTheBody(t *testing.T) {
-	s, h := newServer(t, nil)
+	s, h := newServer(t, func(c *Config) { c.FirstFormat = message.LatestFormat })
 	for _, body := range []string{`"t","puts":[{"key":"a","value":1}]`, `"u","puts":[{"key":"a","value":1}]`, `"t","puts":[{"key":"a","value":2}]`, `"t","puts":[{"key":"a","value":1}]`} {
 		ask(s, "POST", "/v1/batch/put", `{"table":`+body+`}`, "Idempotency-Key: k")
 	}

@@ -20,6 +20,7 @@ type Decoder struct {
 	got     input.Members // nil until the body is read
 	backend Heap          // the heap that the handler gets
 	bound   bool          // BindKey was called
+	seed    []byte        // see Seed
 	err     error         // the first error
 }
 
@@ -41,11 +42,11 @@ func (d *Decoder) Invalidf(format string, args ...any) {
 
 // BindKey chooses the arguments that identify a keyed request. Without a call, Handle uses the whole decoded input. Call it
 // before Resolve, so that a retry gets the address that the name had in the first attempt. The arguments of a route must not
-// change once it is in a release, because a retry may reach a node of another version.
+// change once it is in a release, because a retry may reach a node of another version. Pass JSON text as a [JSON].
 func (d *Decoder) BindKey(arguments ...any) {
 	d.bound = true
 	if d.Valid() {
-		d.backend, d.err = d.keyedHeap(arguments...)
+		d.backend, d.seed, d.err = d.bindHeap(arguments)
 	}
 }
 

@@ -97,36 +97,40 @@ func (c *Call) attempt() (client.Attempt, error) {
 //
 // A handler must call it before it looks anything up, because the first call also provides the heap that Lookups returns.
 func (c *Call) keyedHeap(arguments ...any) (Heap, error) {
-	key, err := c.IdempotencyKey()
-	if err != nil || key == "" {
-		return c.s.cfg.Heap, err
-	}
-	if c.Route.RegisterKey {
-		if err := c.checkRegisterKey(); err != nil {
-			return nil, err
-		}
-	}
-
-	heap, err := c.heapForKey(key, arguments)
-	if err == nil && c.keyed == nil {
-		c.keyed = heap
-	}
+	heap, _, err := c.bindHeap(arguments)
 	return heap, err
 }
 
-// heapForKey returns the heap whose client id is a hash of the key, the method, the path and the arguments.
-func (c *Call) heapForKey(key string, arguments []any) (Heap, error) {
+// bindHeap is keyedHeap that also returns the request's seed (Decoder.Seed).
+func (c *Call) bindHeap(arguments []any) (heap Heap, seed []byte, err error) {
+	key, err := c.IdempotencyKey()
+	if err != nil || key == "" {
+		return c.s.cfg.Heap, nil, err
+	}
+	if c.Route.RegisterKey {
+		if err := c.checkRegisterKey(); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	id, err := c.identify(key, arguments)
+	if err != nil {
+		return nil, nil, err
+	}
+	heap, err = c.heapWithID(id)
+	if err == nil && c.keyed == nil {
+		c.keyed = heap
+	}
+	return heap, id.Seed, err
+}
+
+// heapWithID returns the heap for this attempt at a keyed request.
+func (c *Call) heapWithID(id keyIdentity) (Heap, error) {
 	attempt, err := c.attempt()
 	if err != nil {
 		return nil, err
 	}
-
-	h := sha256.New()
-	for _, part := range append([]any{key, c.R.Method, c.R.URL.Path}, arguments...) {
-		fmt.Fprintf(h, "%q\n", fmt.Sprint(part))
-	}
-	id := message.ClientID(h.Sum(nil)[:len(message.ClientID{})])
-	return c.s.cfg.Heap.Idempotent(id, attempt), nil
+	return c.s.cfg.Heap.Idempotent(message.ClientID(id.Client), attempt), nil
 }
 
 // checkRegisterKey refuses a key for a register write that this cluster would not remember, because the sender relies on it.
@@ -168,7 +172,11 @@ func (d *Decoder) ConditionsToBind(arguments ...any) []any {
 		return []any{conditions}
 	}
 
-	heap, err := d.heapForKey(key, arguments)
+	id, err := d.identify(key, arguments)
+	if !d.Check(err) {
+		return nil
+	}
+	heap, err := d.heapWithID(id)
 	if !d.Check(err) {
 		return nil
 	}
@@ -188,7 +196,12 @@ func Pin[T any](ctx context.Context, c *Call, label string, f func() (T, error))
 	if c.keyed == nil {
 		return f()
 	}
-	b, err := c.keyed.Pin(ctx, label, func() ([]byte, error) {
+	return pinIn(ctx, c.keyed, label, f)
+}
+
+// pinIn is Pin for a heap that is bound to a key.
+func pinIn[T any](ctx context.Context, heap Heap, label string, f func() (T, error)) (v T, err error) {
+	b, err := heap.Pin(ctx, label, func() ([]byte, error) {
 		v, err := f()
 		return message.JSON(v), err
 	})

@@ -13,7 +13,7 @@ import (
 )
 
 func TestTransact(t *testing.T) {
-	s, heap := newServer(t, nil)
+	s, heap := newServer(t, func(c *Config) { c.FirstFormat = message.LatestFormat })
 	a, err := heap.MallocWith(t.Context(), 100, client.MallocOptions{})
 	if err != nil {
 		t.Fatal(err)

@@ -246,7 +246,7 @@ func decodePush(d *web.Decoder) pagerUpdate {
 	parsed, err := document.Parse(b)
 	d.Check(err)
 	in := pagerUpdate{token: pagerToken(d), document: parsed}
-	d.BindKey(in.token, string(b))
+	d.BindKey(in.token, web.JSONText(b))
 	return in
 }
 
@@ -257,7 +257,7 @@ func pushDocument(ctx context.Context, c *web.Call, h Heap, in pagerUpdate) (cli
 func decodeEvict(d *web.Decoder) uint64 {
 	web.NoBody(d)
 	token := pagerToken(d)
-	d.BindKey(token, "") // the same arguments as in decodePush, with an empty body
+	d.BindKey(token, web.JSONText(nil)) // the same arguments as in decodePush, with an empty body
 	return token
 }
 

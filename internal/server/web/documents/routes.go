@@ -269,7 +269,7 @@ func listNamespaces(ctx context.Context, c *web.Call, h Heap) (namespaceList, er
 func decodeNamespace(d *web.Decoder) message.Pager {
 	p := message.Pager{Options: slices.Clone(d.Fields()["options"]), Kind: d.Text("pager")}
 	d.Check(d.RequireRole(p.Needs(), "the pager "+p.Kind)) // some kinds of pager need a higher role than the route
-	d.BindKey(p.Kind, string(p.Options))
+	d.BindKey(p.Kind, web.JSONText(p.Options))
 	return p
 }
 
@@ -357,19 +357,20 @@ func bindWithConditions(d *web.Decoder, arguments ...any) (conditions []any) {
 	return conditions
 }
 
-// idGenerator returns a generator of ids. With an Idempotency-Key it is deterministic, so that a retry gets the same ids.
-func idGenerator(c *web.Call, body []byte) (func() string, error) {
-	key, err := c.IdempotencyKey()
+// idGenerator returns a generator of ids. With an Idempotency-Key it is deterministic, so that a retry gets the same ids. The key
+// must be bound.
+func idGenerator(d *web.Decoder) (func() string, error) {
+	key, err := d.IdempotencyKey()
 	if err != nil || key == "" {
 		return client.NewDocumentID, err
 	}
 
 	n := 0
 	// The nth id is a hash of the request and of n.
-	seed := sha256.Sum256(body)
+	seed := d.Seed()
 	return func() string {
 		n++
-		sum := sha256.Sum256(fmt.Appendf(nil, "%q %s %q %x %d", key, c.R.Method, c.R.URL.Path, seed, n))
+		sum := sha256.Sum256(fmt.Appendf(nil, "%q %s %q %x %d", key, d.R.Method, d.R.URL.Path, seed, n))
 		encoded := base32.StdEncoding.EncodeToString(sum[:])
 		idLength := len(client.NewDocumentID())
 		return strings.ToLower(encoded[:idLength])
@@ -386,11 +387,10 @@ func decodeDocument(d *web.Decoder) (in documentRequest) {
 	b := d.RawBody()
 	var err error
 	in.Document, err = document.Parse(b)
-	if err == nil {
-		in.newID, err = idGenerator(d.Call, b)
-	}
 	d.Check(err)
-	bindWithConditions(d, string(b))
+	bindWithConditions(d, web.JSONText(b))
+	in.newID, err = idGenerator(d)
+	d.Check(err)
 	return in
 }
 
@@ -430,13 +430,13 @@ func decodeEdit(d *web.Decoder) *client.DocumentEdit {
 	b := d.RawBody()
 	e, err := document.ParseRequest(b)
 	d.Check(err)
-	conditions := bindWithConditions(d, string(b))
+	conditions := bindWithConditions(d, web.JSONText(b))
 
 	// The document stores an edit's result under the edit's id. For a keyed edit without one, derive an id that a retry gets too.
 	key, err := d.IdempotencyKey()
 	valid := d.Check(err)
 	if valid && key != "" && e.ID == "" {
-		identity := fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b))
+		identity := fmt.Appendf(nil, "%q %x", key, d.Seed())
 		identity = fmt.Append(identity, conditions...)
 		sum := sha256.Sum256(identity)
 		e.ID = fmt.Sprintf("%x", sum[:16])

@@ -184,7 +184,7 @@ func decodeTable(d *web.Decoder) message.Table {
 		d.Invalidf(`"type" cannot be null; use "any" for a table that accepts all JSON values, or the string "null" for one that accepts only null`)
 	}
 	t := message.Table{Name: d.Vars[0], Key: d.Text("keys"), Types: []json.RawMessage{valueType}}
-	d.BindKey(t.Key, string(valueType))
+	d.BindKey(t.Key, web.JSONText(valueType))
 	return t
 }
 

@@ -2,7 +2,6 @@ package transactions
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -224,7 +223,7 @@ func transactionRoutes() []web.Route {
 func decodeTransaction(d *web.Decoder) client.Transaction {
 	// Bind the key first, because parsing modifies the body in place, and because a retry must resolve names as the first
 	// attempt did. ResolveAddress can do that only if it knows the key.
-	d.BindKey(sha256.Sum256(d.Fields()["if"]), sha256.Sum256(d.Fields()["do"]))
+	d.BindKey(web.JSONSum(d.Fields()["if"]), web.JSONSum(d.Fields()["do"]))
 
 	p := &transactionParser{c: d.Call, labels: map[string]int{}}
 	// each parses every element of an array in the body, up to the first error.
