@@ -10,7 +10,6 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/tables/slots"
-	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
 
@@ -42,10 +41,8 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 			"invalid namespace name %s: use up to %d ASCII letters, digits, - and _, starting with a letter",
 			message.Quote(name), message.MaxNameLen)
 	}
-	if len(p.Options) > 0 {
-		if err := text.CheckJSON(p.Options); err != nil {
-			return message.Table{}, fmt.Errorf("pager options: %w", err)
-		}
+	if err := checkOptions(p); err != nil {
+		return message.Table{}, err
 	}
 	if p.Kind == "" {
 		p.Kind = message.PagerKinds()[0] // the default

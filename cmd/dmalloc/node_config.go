@@ -53,6 +53,8 @@ type nodeConfig struct {
 	file     string            // the value of --config: a path, "-" for standard input, or ""
 	values   map[string]string // by variable: its value in the file, until load overrides it with that in the environment
 	origins  map[string]string // by variable: "FILE:LINE" or "the environment", for errors; no entry if the command line wins
+
+	hasOldJoin bool // the file has had a line JOIN so far
 }
 
 func newNodeConfig(flags *pflag.FlagSet, environ []string) *nodeConfig {
@@ -200,14 +202,11 @@ func (c *nodeConfig) take(e envfile.Entry) error {
 	_, inherited := c.env[name] // the variable is in the environment too, as it is when systemd has loaded the file
 	// The first case that matches decides. Only JOIN and a known setting reach the code after the switch, which records them.
 	switch {
-	case name == "JOIN": // for compatibility with the node.conf of earlier packages, which may repeat the line; the last one wins
+	case name == "JOIN": // for compatibility with the node.conf of earlier packages
 		name = variableOf("join")
 	case name == configVariable:
 		return usage("%s: %s cannot be set in a configuration file; remove the line", at, name)
 	case c.named[name] != nil || name == tokenVariable: // a known setting; the token has a variable, but no flag
-		if earlier := c.origins[name]; earlier != "" {
-			return usage("%s: %s is already set at %s; remove one line, or separate the items of a list with commas", at, name, earlier)
-		}
 	case c.suggest(name) != "":
 		return usage("%s: unknown setting %s; did you mean %s?", at, message.Quote(name), c.suggest(name))
 	case inherited && (!strings.HasPrefix(name, variablePrefix) || name == "DMALLOC_CONNECT"):
@@ -219,6 +218,13 @@ func (c *nodeConfig) take(e envfile.Entry) error {
 	default:
 		return usage("%s: unknown setting %s; `dmalloc node --help` lists the options, and --log-level is written DMALLOC_LOG_LEVEL", at, message.Quote(name))
 	}
+
+	// The node.conf of earlier packages has a default for JOIN, which a later JOIN overrides, as it does for systemd.
+	overridesJoin := e.Name == "JOIN" && c.hasOldJoin
+	if earlier := c.origins[name]; earlier != "" && !overridesJoin {
+		return usage("%s: %s is already set at %s; remove one line, or separate the items of a list with commas", at, name, earlier)
+	}
+	c.hasOldJoin = c.hasOldJoin || e.Name == "JOIN"
 	c.values[name] = strings.TrimSpace(e.Value)
 	c.origins[name] = at
 	return nil

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os"
+	"slices"
 	"strings"
 
 	"dmalloc/internal/core/text"
@@ -34,6 +35,11 @@ func readPagerHosts(given []string) (all []message.PagerHost, err error) {
 			if h.Token == "" || strings.ContainsAny(h.Token, " \t") {
 				return nil, usage("--pager-hosts: invalid token in %s: the first line must be a single word", file)
 			}
+		}
+
+		disagrees := func(earlier message.PagerHost) bool { return earlier.Address == h.Address && earlier.Token != h.Token }
+		if slices.ContainsFunc(all, disagrees) {
+			return nil, usage("--pager-hosts: %s is listed twice, with different tokens or once without one; remove one entry", address)
 		}
 		all = append(all, h)
 	}

@@ -340,9 +340,13 @@ func (p *dotParser) attributes(ofEdges bool) (latency time.Duration, given bool,
 
 			p.warnIfLatency(key, ofEdges)
 			if ofEdges && key.text == latencyName {
+				earlier := latency
 				latency, err = p.duration(value)
 				if err != nil {
 					return 0, false, err
+				}
+				if given && latency != earlier {
+					return 0, false, p.errorAt(value, "the latency is %s here, but %s earlier in the statement; remove one", latency, earlier)
 				}
 				given = true
 			}

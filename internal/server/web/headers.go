@@ -18,6 +18,8 @@ var (
 	conditions = []string{"If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since", "If-Range"}
 	// overrides request a different method from the one in the request line.
 	overrides = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
+	// singleValued are the headers of which only the first value is read, on any route.
+	singleValued = append([]string{"Content-Range", "Heap-Generation", "Last-Event-Id", pagerCallHeader, receiptHeader}, overrides...)
 )
 
 // checkHeaders refuses headers that the route does not support. Ignoring one would report success for an operation that the caller did
@@ -25,6 +27,9 @@ var (
 func (c *Call) checkHeaders() error {
 	if c.Route.Unlimited { // probes and metrics only report, and ignore such headers
 		return nil
+	}
+	if err := c.checkRepeatedHeaders(); err != nil {
+		return err
 	}
 	if c.Route.Method == http.MethodGet {
 		return c.checkReadHeaders()
@@ -63,6 +68,18 @@ func (c *Call) checkHeaders() error {
 		return err
 	}
 	return c.checkBodyHeaders()
+}
+
+// checkRepeatedHeaders refuses a header that takes one value, but has several that differ.
+func (c *Call) checkRepeatedHeaders() error {
+	for _, name := range singleValued {
+		values := c.R.Header[name]
+		if slices.ContainsFunc(values, func(v string) bool { return v != values[0] }) {
+			return message.Errorf(message.InvalidArgument,
+				"the header %s appears %d times with different values; nothing was changed; send it once", name, len(values))
+		}
+	}
+	return nil
 }
 
 // superseded maps the conditions on dates to the headers that take precedence over them (RFC 9110, section 13.2.2).

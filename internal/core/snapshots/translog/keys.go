@@ -127,17 +127,26 @@ func (k *Keys) readMajority(words []string) error {
 	if err != nil || n <= 0 || n > message.MaxNodes {
 		return invalid()
 	}
+	// conflict refuses a number that differs from an earlier one, which is 0 if there is none.
+	conflict := func(earlier int) error {
+		if earlier == 0 || earlier == n {
+			return nil
+		}
+		return message.Errorf(message.InvalidArgument, "the majority is %d here, but %d on an earlier line; remove one of the two", n, earlier)
+	}
 	if forAll {
+		earlier := k.Majority
 		k.Majority = n
-		return nil
+		return conflict(earlier)
 	}
 
 	c, err := strconv.ParseUint(words[3], 10, 32)
 	if err != nil || c > message.MaxCompany {
 		return invalid()
 	}
+	earlier := k.Of[message.CompanyID(c)]
 	k.Of[message.CompanyID(c)] = n
-	return nil
+	return conflict(earlier)
 }
 
 // Needs returns how many nodes must sign a company's checkpoint.
