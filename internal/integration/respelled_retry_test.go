@@ -3,6 +3,7 @@ package integration_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"dmalloc/internal/testing/testcluster"
@@ -10,14 +11,15 @@ import (
 	"dmalloc/message"
 )
 
-// A client with unordered maps encodes each attempt anew. Applied again, each of these requests would get another response.
+// A client with unordered maps encodes each attempt anew. Applied again, each of these requests would get another response,
+// or bring back what was dropped in between.
 func TestRespelledRetryIsAppliedOnce(t *testing.T) {
 	requests := []struct{ layout, a, b, between string }{
 		{`POST /v1/transactions {"do":[{"add":{%s}}]}`, `"address":"x"`, `"delta":100`, ""},
 		{`POST /v1/batch/put {"table":"t","puts":[{%s}]}`, `"key":"a"`, `"value":1`, ""},
 		{`PUT /v1/tables/t/b {%s}`, `"m":1`, `"n":[2]`, ""},
 		{`PUT /v1/tables/u {"keys":"text","type":{%s}}`, `"m":"int"`, `"n":"int"`, "DELETE /v1/tables/u"},
-		{`PUT /v1/namespaces/n {"pager":"custom","options":{%s}}`, `"m":1`, `"n":2`, ""},
+		{`PUT /v1/namespaces/n {"pager":"custom","options":{%s}}`, `"m":1`, `"n":2`, "DELETE /v1/namespaces/n"},
 		{`POST /v1/documents/todo [{%s}]`, `"m":1`, `"n":2`, ""},
 		{`PUT /v1/documents/todo/a [{%s}]`, `"m":1`, `"n":2`, ""},
 		{`PATCH /v1/documents/todo/a {"changes":[["+",0,{%s}]]}`, `"m":1`, `"n":2`, ""},
@@ -44,11 +46,15 @@ func TestRespelledRetryIsAppliedOnce(t *testing.T) {
 				if r.between != "" {
 					send(0, r.between)
 				}
-				if retry := send(1, fmt.Sprintf(r.layout, r.b+" , "+r.a), key); retry != first {
+				retry := send(1, fmt.Sprintf(r.layout, r.b+" , "+r.a), key)
+				if strings.Replace(retry, `,"repeated":true`, "", 1) != first {
 					t.Errorf("%s: the retry got %s, want %s", r.layout, retry, first)
 				}
 			}
 			ctx, h := t.Context(), c.Heap()
+			if d := ok(h.Decided(ctx))(t); d.Table("u") != nil || d.Table("n") != nil {
+				t.Error("a retry has created its table or namespace again")
+			}
 			if sum := ok(h.FetchAdd(ctx, ok(h.Named(ctx, "x"))(t), 0))(t); sum != 100 {
 				t.Errorf("the transaction and its retry have added %d, want 100", sum)
 			}
