@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 from urllib.parse import quote
 
 from ._interrupts import pass_interrupt
+from ._numbers import ExactFloat, encode_exactly
 from .errors import InvalidArgument
 
 Duration: TypeAlias = "float | timedelta"
@@ -69,7 +70,8 @@ def dumps(value: object) -> bytes:
     except ValueError as error:
         pass_interrupt(error)
         raise InvalidArgument(f"cannot encode the value as JSON: {error}; store it as text or bytes") from None
-    _check_field_names(value)
+    if _inspect(value):
+        text = encode_exactly(value, _ENCODER.encode)
     return utf8(text)
 
 
@@ -85,18 +87,20 @@ def _plain(value: Any) -> object:
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain)
 
 
-def _check_field_names(value: object) -> None:
-    """Refuse what json.dumps would silently turn into a string."""
+def _inspect(value: object) -> bool:
+    """Refuse what json.dumps would silently turn into a string, and return whether it would round a number."""
     if isinstance(value, (str, int, float)):  # the check for a Mapping is slow
-        return
+        return type(value) is ExactFloat
+    rounds = False
     if isinstance(value, (list, tuple)):
         for item in value:
-            _check_field_names(item)
+            rounds |= _inspect(item)
     elif isinstance(value, Mapping):
         for name, item in value.items():
             if not isinstance(name, str):
                 raise TypeError(f"cannot encode the field name {name!r}: JSON allows only strings; convert it to str")
-            _check_field_names(item)
+            rounds |= _inspect(item)
+    return rounds
 
 
 def byte_view(data: Buffer) -> memoryview:

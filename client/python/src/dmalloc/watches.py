@@ -5,7 +5,6 @@ from __future__ import annotations
 import abc
 import functools
 import itertools
-import json
 import math
 import threading
 import time
@@ -13,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
-from . import _asyncio, _fork, _sse, _wire, errors
+from . import _asyncio, _numbers, _fork, _sse, _wire, errors
 from ._config import Endpoint
 from ._http import Connection
 from ._interrupts import Flag, Task, pass_interrupt, suppress, try_finally
@@ -198,7 +197,7 @@ class Watch(abc.ABC, Generic[_E]):
             self._closed.callbacks.discard(cancel.set)
 
     def _deliver(self, stream: _Stream, raw: _sse.Event) -> _E | None:
-        data = None if raw.data is None else json.loads(raw.data)
+        data = None if raw.data is None else _numbers.loads(raw.data)
         if data is not None and raw.kind == "error":
             self._leave_node(stream)
             error = errors.from_json(data["error"])

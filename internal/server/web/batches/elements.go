@@ -2,7 +2,6 @@ package batches
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/http"
@@ -89,12 +88,8 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 		b.table = string(table)
 	}
 
-	// A keyed request is identified by its table and a hash of its elements. Hash them now, because parsing modifies the body.
-	var sum [sha256.Size]byte
-	if key, _ := c.IdempotencyKey(); key != "" { // Bind reports an invalid key
-		sum = sha256.Sum256(array)
-	}
-	if b.heap, err = web.Bind[Heap](c, b.table, sum); err != nil {
+	// A keyed request is identified by its table and its elements. Bind the key now, because parsing modifies the body.
+	if b.heap, err = web.Bind[Heap](c, b.table, web.JSONSum(array)); err != nil {
 		return nil, nil, err
 	}
 
