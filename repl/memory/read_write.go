@@ -419,6 +419,6 @@ func batchMemory(s *repl.Shell, c *repl.Command) (op group.Op, ok bool) {
 		return op, false
 	}
 	var err error
-	op.Address, err = s.ParseAddress(nil, c.Args[0]) // only a name needs the call
+	op.Address, op.Handle, err = s.ParseUnnamedAddress(c.Args[0])
 	return op, err == nil
 }
