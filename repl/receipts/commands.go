@@ -23,7 +23,7 @@ func receiptVerbs() []repl.Verb {
 			More: "Run `set receipts on` first: only later changes have receipts. If the last change has no receipt " +
 				"(register writes never do), `receipt` fails and explains why. With FILE, the proof is written to that " +
 				"file, and `dmalloc verify FILE --keys KEYS` checks it offline. Create the key file once, in advance, with " +
-				"`keys KEYS`, and store it outside the cluster. A write larger than 1 MiB has one receipt per part; the " +
+				"`keys KEYS`, and store it outside the cluster. A write larger than 4 MiB has one receipt per part; the " +
 				"second is written to FILE.2, and so on. The cluster's operators cannot deny, alter or reorder an " +
 				"operation that has a receipt without detection. They can refuse service, and they can show different " +
 				"histories to clients that never compare them; `dmalloc witness` makes that comparison.",
