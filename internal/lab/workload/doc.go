@@ -55,6 +55,8 @@
 //	WORKLOAD9  Keys and locks that nothing changes keep their values, types and deadlines, and until a rollback their versions.
 //	WORKLOAD10 A request has no effect if the error of each attempt says so, by its text or by its code (claims.go).
 //	WORKLOAD11 A waiter that gives up neither keeps the lock nor blocks other waiters, unless there is an outage (waiters.go).
+//	WORKLOAD12 A lock lasts at least its TTL, whatever the wall clocks show. It expires once one leader has outlasted that TTL.
+//	WORKLOAD13 A request with a handle reaches the handle's allocation, or fails (handles.go).
 //
 // # Goroutines
 //

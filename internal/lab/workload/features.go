@@ -269,6 +269,7 @@ func scenarioFeatures() []feature {
 				play("transactional malloc", mallocInTransaction),
 				play("renaming", renaming),
 				play("late access by name", lateAccess),
+				play("stale handle", staleHandle),
 				play("key conditions", keyConditions),
 				play("copying", copying),
 				play("fencing", fencing),
@@ -276,6 +277,7 @@ func scenarioFeatures() []feature {
 				play("labels", labels),
 				play("repeated malloc", repeatedMalloc),
 				play("renewing", renewing),
+				play("expiring", expiring),
 				play("document conditions", inNamespace(documentConditions)),
 				play("editing", inNamespace(editing)),
 			},
@@ -319,6 +321,7 @@ func scenarioFeatures() []feature {
 				play("preallocation", preallocated),
 				play("repeated malloc", repeatedMalloc),
 				play("slow blocks", slowBlocks),
+				play("stale handle", staleHandle),
 			},
 			slowdown: 10,
 		},
@@ -427,6 +430,6 @@ func (r *run) storedIn(ctx context.Context, h *client.Heap, c *cell, company mes
 		home, err := h.TablePlace(ctx, r.object, c.name)
 		return home == company, err
 	}
-	// Of the remaining kinds, registers are unaffected by a recovery, locks are all in lockCompany, and the others roam.
-	return c.kind == lockCell && company == lockCompany, nil
+	// Of the remaining kinds, registers are unaffected by a recovery, locks are all in LockCompany, and the others roam.
+	return c.kind == lockCell && company == LockCompany, nil
 }

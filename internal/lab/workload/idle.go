@@ -17,6 +17,8 @@ import (
 const (
 	idleKeys = 24   // of each value type
 	idleGap  = 3500 // bytes between their values; less than a page, so compaction must move the values to release them
+
+	idleLock = "lock" // the key of the row that stands for the lock
 )
 
 // idleState is a reading of the idle keys and the idle lock. Nothing ever rewrites those, so no later request can hide what a
@@ -75,7 +77,7 @@ func (r *run) readIdle(ctx context.Context, h *client.Heap) (idleState, error) {
 	l, lockErr := h.GetLock(ctx, r.object)
 	if message.CodeOf(lockErr) != message.Missing {
 		rows = append(rows, client.TableRow{
-			Key:     "lock",
+			Key:     idleLock,
 			Value:   message.JSON(l.Holder),
 			Version: l.Token,
 			LeftMS:  uint64(l.Left.Milliseconds()),
@@ -98,11 +100,8 @@ func checkIdle(s *scenario) {
 
 	// A deadline may seem to move by the duration of both readings, and by the differences between clocks.
 	slack := s.idle.to.Sub(s.idle.from) + now.to.Sub(now.from) + 2*s.cfg.Skew + time.Second
-	// Allow almost any drift if clocks have been wrong, or if the run is so old that Settle may have discarded the record of
-	// that.
-	if s.skewed(0) || s.Now() > longestRepeat {
-		slack = longTTL
-	}
+	// The run may be so old that Settle has discarded the record of wrong clocks.
+	maybeSkewed := s.skewed(0) || s.Now() > longestRepeat
 
 	// A recovery may lose keys, whereas a restore of a snapshot must keep them.
 	s.mu.Lock()
@@ -121,7 +120,19 @@ func checkIdle(s *scenario) {
 		drift := time.Duration(got.LeftMS-want.LeftMS)*time.Millisecond + age // 0 if the time left has shrunk by exactly age
 		neitherExpires := got.LeftMS+want.LeftMS == 0
 		bothExpire := min(got.LeftMS, want.LeftMS) > 0
-		sameDeadline := neitherExpires || (bothExpire && drift.Abs() <= slack)
+		earliest, latest := -slack, slack // the limits of the drift
+		k := keyCell
+		if want.Key == idleLock {
+			k = lockCell
+			latest = longTTL - time.Duration(want.LeftMS)*time.Millisecond + age + slack // a new leader starts its TTL again
+			if s.format < LeaderTimedFormat {
+				latest += unknownTTL
+			}
+		}
+		if maybeSkewed && s.expiresByWallClock(k) {
+			earliest, latest = -longTTL, longTTL
+		}
+		sameDeadline := neitherExpires || (bothExpire && earliest <= drift && drift <= latest)
 		sameValue := slices.Equal(got.Value, want.Value) && got.Type == want.Type
 		unchanged := sameDeadline && sameValue && (got.Version == want.Version || s.rolledBack(0)) // a rollback renews versions
 		s.expect(unchanged, "%s has become %s in %v, although nothing changes it", message.JSON(want), message.JSON(got), age)

@@ -15,9 +15,17 @@ import (
 // replaces 0 with a token that the cluster chooses, a renewal replaces a token with itself, and a release replaces it with 0.
 
 const (
-	lockCompany = 1 // stores all locks
+	// LockCompany stores all locks.
+	LockCompany = 1
 	lockTTL     = 700 * time.Millisecond
+	// LeaderTimedFormat is the first data format in which the leader's monotonic clock decides when a lock expires.
+	LeaderTimedFormat = 10
+	// unknownTTL is how much longer a lock from an earlier format may last, once an owner has loaded it from a snapshot.
+	unknownTTL = time.Minute
 )
+
+// expiresByWallClock reports whether a wrong clock may change when a cell of this kind expires.
+func (s *Set) expiresByWallClock(k kind) bool { return k != lockCell || s.format < LeaderTimedFormat }
 
 func makeLocks(_ context.Context, r *run) error {
 	r.addCells(lockCell, r.object, 4)

@@ -322,8 +322,8 @@ func freeByName(r *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// makeRegisters creates the cells and writes each register once, because a restore does not reset a register that its snapshot
-// lacks.
+// makeRegisters creates the cells and writes each register once, because an earlier run on the same cluster may have left a
+// value in it.
 func makeRegisters(ctx context.Context, r *run) error {
 	for i := range uint64(6) {
 		id := r.cfg.FirstRegister + i

@@ -46,8 +46,10 @@ func (r *run) record(q *request, op history.Op, x delivery) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, w := range r.windows { // allow for wrong clocks in the time of expiry
-		w.widen(&op)
+	if r.expiresByWallClock(q.cells[0].kind) {
+		for _, w := range r.windows { // allow for wrong clocks in the time of expiry
+			w.widen(&op)
+		}
 	}
 	for i, c := range q.cells {
 		if x.attempts.deny(i) {
@@ -181,9 +183,15 @@ func (r *run) expiry(q *request, op history.Op) (at [2]int64) {
 	if q.ttl == 0 {
 		return at
 	}
-	slack := r.cfg.Skew + 2*time.Millisecond                           // deadlines are whole milliseconds
+	slack := 2 * time.Millisecond // deadlines are whole milliseconds
+	if r.expiresByWallClock(q.cells[0].kind) {
+		slack += r.cfg.Skew
+	}
 	at = [2]int64{max(1, op.Call+int64(q.ttl-slack)), history.Forever} // at least 1, because 0 means that it never expires
-	if op.Return != history.Forever {
+
+	// Each new leader starts the TTL of a lock again, and the history does not know the leaders. So it has no latest time for a
+	// lock, and the scenario expiring checks that instead.
+	if op.Return != history.Forever && q.cells[0].kind != lockCell {
 		at[1] = op.Return + int64(q.ttl+slack)
 	}
 	return at

@@ -87,7 +87,7 @@ func fencing(s *scenario) {
 
 	old := s.step(newHTTP("POST %s", lock).withBody(`{"ttl":"200ms"}`)).Token
 	token := s.step(newHTTP("POST %s", lock).withBody(`{"ttl":"%s","wait":"500ms"}`, longTTL), message.Done, message.Taken).Token
-	if token == 0 { // the first lock has not expired in time, for example because a clock is slow
+	if token == 0 { // the first lock has not expired in time, for example because a new leader has started its TTL again
 		return
 	}
 	defer s.discard("%s?token=%d", lock, token)
@@ -130,13 +130,52 @@ func renewing(s *scenario) {
 	agrees := uint64(x.Token) == l.Token() && expiresNoEarlier
 	if !agrees {
 		knowsOfLoss := l.Context().Err() != nil
-		excused := knowsOfLoss || s.skewed(0) || s.cfg.Skew > 0
+		mistimed := s.expiresByWallClock(lockCell) && (s.skewed(0) || s.cfg.Skew > 0)
+		excused := knowsOfLoss || mistimed
 		s.expect(excused, "the holder relies on token %d for %v, but the lock is %s", l.Token(), time.Until(until), x.body)
 	}
 
 	if l.Unlock(ctx) == nil {
 		s.step(get, message.Missing)
 	}
+}
+
+// expiring abandons a lock, which must expire under the first leader that lasts (WORKLOAD12). It counts answers instead of measuring
+// time, because a leader that does not run cannot remove the lock.
+func expiring(s *scenario) {
+	const polls = int((lockTTL + 2*time.Second) / retryPause)
+	if s.format < LeaderTimedFormat { // a restart may then add unknownTTL, without any sign that the scenario could see
+		return
+	}
+	s.check = history.Locks
+	lock := "/v1/locks/" + s.id
+	heldAfter := func(pause time.Duration) bool {
+		return wait.Sleep(s.serving, pause) && s.step(newHTTP("GET %s", lock), message.Done, message.Missing).Token != 0
+	}
+
+	s.step(newHTTP("POST %s", lock).withBody(`{"ttl":"%s"}`, lockTTL))
+	for try := 0; try < 3 && heldAfter(lockTTL); try++ {
+		since := s.clock.Stamp()
+		term := s.lockTerm()
+		for range polls {
+			if !heldAfter(retryPause) {
+				return
+			}
+		}
+		disturbed := term == 0 || s.lockTerm() != term || s.announced(leaderLoss, since)
+		s.expect(disturbed, "a lock with a TTL of %v was still held after %v in term %d", lockTTL, s.Now()-time.Duration(since), term)
+	}
+}
+
+// lockTerm returns the term of the leader that stores the locks, or 0 if that is not known.
+func (s *scenario) lockTerm() uint64 {
+	ctx, cancel := context.WithTimeout(s.serving, s.cfg.Timeout)
+	defer cancel()
+	all, err := s.heaps[0].Companies(ctx)
+	if err != nil || all[LockCompany].Leader == nil {
+		return 0
+	}
+	return all[LockCompany].Term
 }
 
 // inNamespace runs steps in a new namespace, which has the scenario's name. The directory remembers only a few dropped

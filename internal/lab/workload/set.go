@@ -57,6 +57,7 @@ type Set struct {
 	clock     *history.Recorder // used only for its stamps
 	settings  message.Settings  // of the cluster
 	cluster   string            // its ID, which the HTTP clients name
+	format    int               // the data format in which the workloads started; it may have risen since
 	weighted  atomic.Bool       // company 1 took the data of others when the workloads started, and so had higher limits
 	values    atomic.Uint64     // makes each written value unique
 	snapshots atomic.Uint64     // numbers the snapshots
@@ -126,9 +127,11 @@ func Start(ctx context.Context, cfg Config) (*Set, error) {
 		}
 	}
 
-	if err := s.readWeight(ctx); err != nil {
+	d, err := s.readWeight(ctx)
+	if err != nil {
 		return s, err
 	}
+	s.format = d.Format()
 	if err := s.setUpAll(ctx); err != nil {
 		return s, err
 	}
@@ -163,7 +166,7 @@ func (s *Set) Moved(ctx context.Context) error {
 	s.Close()
 	s.connect(ctx)
 	lossy := s.forgetOldCluster()
-	if err := s.readWeight(ctx); err != nil {
+	if _, err := s.readWeight(ctx); err != nil {
 		return err
 	}
 
@@ -205,18 +208,18 @@ func (s *Set) forgetOldCluster() (lossy bool) {
 	return lossy
 }
 
-// readWeight finds out whether company 1 has higher limits than the guaranteed ones.
-func (s *Set) readWeight(ctx context.Context) error {
+// readWeight finds out whether company 1 has higher limits than the guaranteed ones. It returns the directory that it has read.
+func (s *Set) readWeight(ctx context.Context) (*message.Directory, error) {
 	var d *message.Directory
 	err := s.retry(ctx, func(ctx context.Context) (err error) {
 		d, err = s.heaps[0].Decided(ctx)
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("read the directory: %w", err)
+		return nil, fmt.Errorf("read the directory: %w", err)
 	}
 	s.weighted.Store(packing.Weight(d, 1) > 1)
-	return nil
+	return d, nil
 }
 
 // setUpAll creates the objects of the selected workloads.

@@ -123,12 +123,15 @@ func (s *Set) MayFill() (end func()) { return s.mayLose(fullHeap, func(*cell) bo
 // MaySkew announces that two clocks may differ by this much more until end is called.
 //
 // Its window adds no operation to any history. Instead, it makes the time at which a value expires less certain (widen). The
-// callback does that for the writes that are already recorded, and record.go does it for each later one.
+// callback does that for the writes that are already recorded, and record.go does it for each later one. Locks get no such
+// allowance (WORKLOAD12).
 func (s *Set) MaySkew(by time.Duration) (end func()) {
 	w := &window{cause: wrongClocks, skew: by}
 	return s.announce(w, func(c *cell) (history.Op, bool) {
-		for i := range c.ops {
-			w.widen(&c.ops[i])
+		if s.expiresByWallClock(c.kind) {
+			for i := range c.ops {
+				w.widen(&c.ops[i])
+			}
 		}
 		return history.Op{}, false
 	})
