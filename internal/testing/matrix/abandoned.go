@@ -113,10 +113,12 @@ func (r *run) checkMarkers(ctx context.Context) error {
 	return nil
 }
 
-// abandonUpload abandons the upload of a job's module after the client has stored the module's pieces, but before it has listed
-// the module in the directory. The nodes must eventually remove the pieces.
-func abandonUpload(r *run) {
+// abandonUploadAndTransaction abandons the upload of a job's module after the client has stored the module's pieces, but before it
+// has listed the module in the directory. The nodes must eventually remove the pieces. Meanwhile, it also checks what becomes of
+// the allocations of transactions whose clients have died (sessions.go), which takes a long wait too.
+func abandonUploadAndTransaction(r *run) {
 	const collection = 3 * time.Minute // until the nodes remove the pieces; they cannot tell a dead client from a slow one sooner
+	sessions := r.abandonSessions()
 	r.operate("abandon the upload of a module", func(ctx context.Context) error {
 		return r.abandonAt(ctx, message.DIRECTORY, func(ctx context.Context) error {
 			_, err := r.admin.AddJob(ctx, abandonedName, fixture.WaitingJob(false)) // the module is never run
@@ -129,7 +131,9 @@ func abandonUpload(r *run) {
 	defer resume()
 	r.endFaults()
 	r.awaitHealth()
-	time.Sleep(collection)
+	time.Sleep(sessionCollection)
+	r.checkSessions(sessions)
+	time.Sleep(collection - sessionCollection)
 	r.await("wait for the nodes to remove the module's pieces", func(ctx context.Context) error {
 		pieces, err := r.admin.UnlistedJobPieces(ctx, r.directory())
 		if len(pieces) > 0 {

@@ -17,6 +17,7 @@ import (
 // because they overwrite their own data all the time. It also makes transfers between nodes take a while.
 type archive struct {
 	address  message.Addr
+	handle   message.Handle // zero in a format without handles
 	data     []byte
 	receipts []client.LeafID   // of writes to the archive; cleared when a recovery or a new cluster may have lost them
 	witness  *translog.Witness // remembers the log of receipts, to check that it only grows
@@ -30,6 +31,7 @@ func (r *run) storeArchive() {
 	r.await("store the archive", func(ctx context.Context) error {
 		x, err := r.admin.Malloc(ctx, uint64(len(a.data)))
 		a.address = x.Address
+		a.handle = x.Handle
 		if err == nil {
 			_, err = r.admin.WriteAt(ctx, a.data, a.address)
 		}
@@ -53,10 +55,19 @@ func (r *run) collectReceipt() {
 	r.await("show the receipts to a witness", r.askWitness)
 }
 
-// checkArchive checks that the archive is intact, and that all its receipts can be verified.
+// checkArchive checks that the archive is intact, that its handle still reaches it, and that all its receipts can be verified.
 func (r *run) checkArchive() {
 	a := &r.archive
 	r.expectBytes(a.address, a.data)
+	if a.handle != (message.Handle{}) {
+		r.await("read the archive by its handle", func(ctx context.Context) error {
+			ctx, err := client.WithHandles(ctx, a.handle)
+			if err != nil {
+				return err
+			}
+			return r.admin.ReadAt(ctx, make([]byte, 1), a.address)
+		})
+	}
 	for _, id := range a.receipts {
 		r.await("verify receipt "+id.String(), func(ctx context.Context) error { return r.verifyReceipt(ctx, id) })
 	}

@@ -104,9 +104,13 @@ func restore(r *run) {
 func (r *run) restore(s snapshot) {
 	r.restoring = true
 	defer func() { r.restoring = false }()
-	// Create a register that the snapshot lacks. The workloads do not cover that case, because they create theirs at the start.
-	r.writeRegister(ownRegisters+r.dice.Uint64N(1<<32), "newer than the snapshot")
+	late := r.createLatecomers()
+	r.completeRestore(s)
+	r.expectUndone(late)
+}
 
+// completeRestore is restore without its checks.
+func (r *run) completeRestore(s snapshot) {
 	var result client.Restored
 	fence := r.directory().Fence() // changes when a restore commits
 	end := r.load.Restore(s.saved)
@@ -145,6 +149,7 @@ func killedRestore(r *run) {
 	})
 	r.pass(3*time.Second + r.lasts())
 
+	late := r.createLatecomers()
 	endRestore := r.load.Restore(s.saved)
 	defer endRestore()
 	r.operate("kill a committed restore", func(ctx context.Context) error {
@@ -158,6 +163,8 @@ func killedRestore(r *run) {
 		})
 	}
 	r.awaitHealth()
+	endRestore()
+	r.expectUndone(late)
 }
 
 // scheduleSnapshots sets a schedule, by which the cluster takes snapshots and removes the old ones. The schedule must not remove

@@ -41,7 +41,8 @@ func (r *run) checkSummary(ctx context.Context, id string) error {
 	return err
 }
 
-// contents reads the allocations and keys of a snapshot. The map has a fingerprint of each, by address or by table and key.
+// contents reads the allocations, keys and registers of a snapshot. The map has a fingerprint of each, by its address or by its
+// table and key. A register counts as a key of the table "".
 func (r *run) contents(ctx context.Context, id string) (*client.Past, map[string]string, error) {
 	p, err := r.admin.Past(ctx, id)
 	if err != nil {
@@ -63,6 +64,10 @@ func (r *run) contents(ctx context.Context, id string) (*client.Past, map[string
 			err = errors.Join(err, failure)
 		}
 	}
+	for x, failure := range p.Registers() {
+		all[fmt.Sprint("/", x.Address)] = "=" + string(x.Value)
+		err = errors.Join(err, failure)
+	}
 	return p, all, err
 }
 
@@ -79,11 +84,11 @@ func (r *run) checkDiff(ctx context.Context, a, b string) error {
 		if err != nil {
 			return err
 		}
-		// Only changes of allocations, which have a size, and of keys are checked.
+		// Only changes of allocations, which have a size, of keys and of registers are checked.
 		name := c.Name + "/" + c.Key
 		if c.Size > 0 {
 			name = c.Address.String()
-		} else if !strings.HasPrefix(c.Kind, "key_") {
+		} else if !strings.HasPrefix(c.Kind, "key_") && !strings.HasPrefix(c.Kind, "register_") {
 			continue
 		}
 		unchanged := before[name] == after[name] && before[name] != ""

@@ -253,22 +253,3 @@ func halfOpen(r *run) {
 	r.pass(2 * r.lasts())
 	host.Boot() // resets the half-open connections
 }
-
-// clockSteps sets the clocks of two nodes wrong by up to most, each in its own direction, and then right again.
-func clockSteps(most time.Duration) func(*run) {
-	return func(r *run) {
-		endSkew := r.load.MaySkew(2 * most)
-		defer endSkew()
-		r.truth.record(func(m *moment) { m.skew = max(m.skew, most) })
-		ids := r.victims()[:min(2, len(r.Nodes))]
-		for _, id := range ids {
-			r.view(id).Clock = r.between(-most, most)
-			r.fault("the clock of node %s is off by %v", id, r.view(id).Clock)
-			r.pass(r.lasts()) // also puts the clock error into effect
-		}
-		for _, id := range ids {
-			r.view(id).Clock = 0
-		}
-		r.inject()
-	}
-}

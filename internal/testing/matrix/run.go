@@ -16,6 +16,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/registers"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/workload"
 	"dmalloc/internal/testing/memnet"
@@ -146,6 +147,10 @@ func (r *run) use(c *testcluster.Cluster) {
 func (r *run) script() {
 	r.awaitFormat()
 	r.storeArchive()
+	// An operation may write this register later. In an old format, snapshots that lack it could then not be restored.
+	if r.directory().Format() < registers.FirstErasingFormat {
+		r.writeRegister(ownRegisters, "first")
+	}
 	r.load = r.startLoad(
 		func() *testcluster.Cluster { return r.Cluster },
 		func() []string { return *r.urls.Load() },

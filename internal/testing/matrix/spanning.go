@@ -51,6 +51,9 @@ func spanCompanies(r *run) {
 		border := a.Blocks[len(a.Blocks)-1].Address // where the last company's part begins
 		restores := i == 0
 		r.useBorder(border-message.PageSize-3, restores) // an unaligned range that begins before the border
+		if !restores {
+			r.contendAtBorder(a, border)
+		}
 		r.freeSpanning()
 		r.await("wait for the freed memory", func(context.Context) error {
 			for j, c := range r.companies()[:len(before)] {
@@ -87,6 +90,15 @@ func (r *run) useBorder(at message.Addr, restores bool) {
 		r.snapshots = r.snapshots[:slices.Index(r.snapshots, s)]
 	}
 	r.expectBytes(at, data)
+}
+
+// contendAtBorder has clients write and read ranges that have bytes in two companies: a short one, and one of several messages.
+func (r *run) contendAtBorder(a message.Allocation, border message.Addr) {
+	end := a.Address + message.Addr(a.Size)
+	for _, reach := range []message.Addr{100, message.MaxData + 100} {
+		from, to := max(a.Address, border-reach), min(end, border+reach)
+		r.contend(extent{from, int(to - from)}, 0, func() { r.pass(election) })
+	}
 }
 
 func (r *run) freeSpanning() {
