@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
-from . import _asyncio, _numbers, _fork, _sse, _wire, errors
+from . import _asyncio, _fork, _numbers, _sse, _wire, errors
 from ._config import Endpoint
 from ._http import Connection
 from ._interrupts import Flag, Task, pass_interrupt, suppress, try_finally
