@@ -47,18 +47,17 @@ type Feature struct {
 type FileUse uint8
 
 const (
-	FileSafe   FileUse = 1 << iota // it is only read, or replaced by a backup, so a snapshot file needs no confirmation
+	FileSafe   FileUse = 1 << iota // it is only read, or replaced only by its like, so a snapshot file needs no confirmation
 	FileStdin                      // - means standard input
-	FileStdout                     // - means standard output; only for subcommands
+	FileStdout                     // it is written, although it is FileSafe; every FILE that is written may be - for standard output
 )
 
 // Register fills these tables, and nothing changes them afterwards.
 var (
-	features    []Feature
-	completers  = map[string]func(Completion) []string{}
-	optionSets  = map[string][]token{}
-	fileUses    = map[string]FileUse{}
-	stdoutWords []string // the subcommands with FileStdout; a line without any of them need not be parsed ahead
+	features   []Feature
+	completers = map[string]func(Completion) []string{}
+	optionSets = map[string][]token{}
+	fileUses   = map[string]FileUse{}
 )
 
 // Register adds features to every shell of the program. It must be called during initialization, as package features does.
@@ -75,11 +74,6 @@ func Register(all ...Feature) {
 		}
 		for name, options := range f.OptionSets {
 			optionSets[name] = splitForm("[" + strings.Join(options, "] [") + "]") // the brackets make each of them optional
-		}
-		for name, use := range f.Files {
-			if _, subcommand, _ := strings.Cut(name, " "); use&FileStdout != 0 {
-				stdoutWords = append(stdoutWords, subcommand)
-			}
 		}
 	}
 }

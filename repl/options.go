@@ -126,12 +126,12 @@ func IsTerminal(x any) bool {
 
 // ReplaceFile replaces a file atomically with what write produces.
 func ReplaceFile(name string, write func(io.Writer) error) error {
-	return userfile.Replace(name, write)
+	return userfile.Save(name, userfile.Options{Access: userfile.Public}, write)
 }
 
 // ReplacePrivateFile is ReplaceFile for backups and diagnostic archives, which only their owner may read.
 func ReplacePrivateFile(name string, write func(io.Writer) error) error {
-	return userfile.ReplacePrivate(name, write)
+	return userfile.Save(name, userfile.Archive(), write)
 }
 
 // DefaultHistory returns the history file of an interactive shell: DMALLOC_HISTORY, or dmalloc/history in the user's state
