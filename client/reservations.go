@@ -77,6 +77,9 @@ func (tx *Tx) reserve(ctx context.Context, size uint64, acks message.Acks) (mess
 			return message.Allocation{}, err
 		}
 
+		if tx.session != nil { // its blocks are placed like those of Heap.Malloc, and not together for a quick commit
+			tx.h.noteAllocated(c, size)
+		}
 		tx.h.noteReply(ctx, c, a, 0) // updates the estimate of c's free space; 0, because the reply already counts this block
 		handle := tx.h.handleIn(a, a.Address, size)
 		take := message.Item{Kind: message.TakeBlock, Of: m.Txn, Size: size}

@@ -186,6 +186,7 @@ func (s *Session) releaseBlocks(ctx context.Context, committed bool) error {
 			_ = s.h.sendTxnOp(ctx, b.Blocks[0].Company, message.ABORT, b.reservation) // after an error, it lapses
 		}
 		if !b.allocated {
+			s.h.noteFreed(b.Blocks[0].Company, b.Size)
 			return nil
 		}
 
