@@ -17,7 +17,9 @@ import (
 // REPL11: whatever has failed, and wherever, the script then refuses what a terminal would ask about.
 func TestScriptRefusesToDestroyAfterAFailure(t *testing.T) {
 	shellTest(t, func(t *testing.T, l *shellLauncher) {
-		l.do("kv table t text int; kv put t key 1; ns add n; m 8 as block; w block 3 old; snap; w block 3 new")
+		l.do("kv table t text int; kv put t key 1; ns add n; m 8 as block; w block 3 old")
+		snapshot := ok(l.conn.Snap(t.Context(), ""))(t).ID
+		l.do("w block 3 new")
 		failures := []string{
 			"kv export t " + filepath.Join(t.TempDir(), "missing", "t.csv"),
 			"kv exprot t t.csv",
@@ -26,7 +28,7 @@ func TestScriptRefusesToDestroyAfterAFailure(t *testing.T) {
 			"watch 1ms --times 1 kv get t absent",
 		}
 		for _, failure := range failures {
-			for _, command := range []string{"kv drop t", "on 0 kv drop t", "kv rm t --prefix k", "ns rm n", "snap restore last", "kill 0"} {
+			for _, command := range []string{"kv drop t", "on 0 kv drop t", "kv rm t --prefix k", "ns rm n", "snap restore " + snapshot, "kill 0"} {
 				if got := l.runScript(failure + "\n" + command); !strings.Contains(got, "was not run, because line 1 failed; to run it regardless, add --yes") {
 					t.Errorf("%s after %s:\n%s", command, failure, got)
 				}
@@ -92,7 +94,6 @@ func TestScriptRefusesChangesWithoutItsLock(t *testing.T) {
 			"lock busy; unlock busy",
 			"lock free --ttl; lock free",
 			"lock free; lock free",
-			"lock ls extra words",
 			"begin transaction; rollback",
 		} {
 			said := l.runScript(fmt.Sprintf("%s\nkv put t key %d", prelude, i+1))

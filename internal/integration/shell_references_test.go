@@ -42,7 +42,7 @@ func TestShellLastSnapshotAfterAFailure(t *testing.T) {
 		}
 		wantText(t, "the heap after the refusals", l.do("r block 3"), "new")
 
-		for _, success := range []string{"snap", "snap as text", "snap load " + saved, "snap restore " + saved} {
+		for _, success := range []string{"snap", "snap as text", "snap load " + saved, "snap restore " + saved + " --yes"} {
 			wantTexts(t, success, l.runScript("snap load\n"+success+"\nsnap t last"), "!is not set", "block")
 		}
 	})
