@@ -90,7 +90,10 @@ func addNew[V any](table, entries map[string]V) {
 
 // StateOf returns the shell's map of type M, in which a feature keeps state between commands. The map is empty at first.
 func StateOf[M ~map[string]V, V any](s *Shell) M {
-	m, _ := s.state.LoadOrStore(reflect.TypeFor[M](), M{})
+	m, exists := s.state.Load(reflect.TypeFor[M]())
+	if !exists {
+		m, _ = s.state.LoadOrStore(reflect.TypeFor[M](), M{})
+	}
 	return m.(M)
 }
 
