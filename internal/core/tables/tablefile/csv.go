@@ -70,7 +70,7 @@ func appendRecord(b []byte, s Schema, columns []column, r Row) ([]byte, error) {
 }
 
 // appendKeyCell writes a part of a key. A first cell never equals its column's name, and never begins with #, so that no row looks
-// like the header or like a comment.
+// like the header or like a comment. Quotes also keep it from looking like the label of totals.
 func appendKeyCell(b []byte, part any, name string, first bool) []byte {
 	text, _ := part.(string)
 	switch part := part.(type) {
@@ -84,7 +84,7 @@ func appendKeyCell(b []byte, part any, name string, first bool) []byte {
 	switch {
 	case first && text == name:
 		cell = csvtext.LiteralCell(text)
-	case first && cell[0] == '#':
+	case first && (cell[0] == '#' || (cell[0] != '"' && isTotalsLabel(text))):
 		cell = `"` + cell + `"`
 	}
 	return append(b, cell...)
@@ -143,9 +143,6 @@ type csvReader struct {
 	fields  map[string]any // the fields of its value
 }
 
-// sumLabels are the words with which spreadsheets label a last row of totals, as spelled by roughly.
-var sumLabels = []string{"total", "totals", "grandtotal", "sum", "summe", "gesamt"}
-
 // readCSV is Read for CSV.
 func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 	h, err := f.headerFor(s)
@@ -168,10 +165,9 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 		fields:  map[string]any{},
 		numbers: newNumbers(f.options, h),
 	}
-	var row Row
 	var label string // the first cell of the last row
-	err = r.each(func() (err error) {
-		row, err = r.row()
+	err = r.each(func() error {
+		row, err := r.row()
 		if err != nil {
 			return err
 		}
@@ -197,9 +193,14 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 		notes = append(notes,
 			r.hashRow+` begins with # and was imported as a row; to skip such lines, set the option "comment" to "#"`)
 	}
-	if slices.Contains(sumLabels, roughly(label)) {
-		notes = append(notes, fmt.Sprintf("line %d (%s) was imported like any other row; if it is a sum, remove its key",
-			row.Line, message.Quote(label)))
+	if r.rows > 1 && isTotalsLabel(label) {
+		note, err := f.checkTotals(h, strings.TrimSpace(label))
+		if err != nil {
+			return Report{}, err
+		}
+		if note != "" {
+			notes = append(notes, note)
+		}
 	}
 	// If some number was ambiguous, numbers.end returns a Question, so that the file is read again with a known decimal mark.
 	return r.report(r.reading(), "cell", notes), r.numbers.end()
@@ -211,7 +212,7 @@ func (f *File) headerFor(s Schema) (csvtext.Header, error) {
 		return *f.header, nil
 	}
 	find := func(o Options) (csvtext.Header, error) { return f.start.findHeader(s, o) }
-	return f.locate(find, f.options.Header != None) // the second argument says whether the file has a header that names columns
+	return f.locate(find)
 }
 
 // reading describes how the file was read.

@@ -122,9 +122,12 @@ func TestTrailingZeros(t *testing.T) {
 func TestTabsIntoAnExistingTable(t *testing.T) {
 	s := schema(t, "text", "text")
 	for cell, want := range map[string]string{
-		`"Heroes"`:        `"quote" to none] key,value / a,Heroes / z,x`,
-		`C:\temp`:         `"quote" to escape] key,value / a,C:\temp / z,x`,
-		`\\nas\temp`:      `a,\\nas\temp /`,
+		`"Heroes"`:        "may enclose the cell or belong to it",
+		`C:\temp`:         "backslashes may begin escapes",
+		`\\nas\temp`:      "backslashes may begin escapes",
+		`C:\Users\tom`:    `[] key,value / a,C:\Users\tom /`,
+		`27" monitor`:     `[] key,value / a,"27"" monitor" /`,
+		`"Nut, small"`:    `[] key,value / a,"Nut, small" /`,
 		`C:\\temp`:        "backslashes may begin escapes",
 		`\N`:              "backslashes may begin escapes",
 		"\"Wait\nb\t12\"": "may enclose the cell or belong to it",

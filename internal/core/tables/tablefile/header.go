@@ -24,10 +24,7 @@ var singleQuotedLine = regexp.MustCompile(`^'[^'\n]*'([,;\t| ] *'[^'\n]*')* *\r?
 
 // locate finds the header, and settles how the file quotes its cells. find searches the sample with the given options: it
 // guesses the header, or looks for a table's columns.
-//
-// named says that the header names the columns of an existing table. It matters only if the file's quotes or backslashes are
-// ambiguous. With named, the file is then read as ordinary CSV, and the report gets a note. Without it, the user is asked.
-func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (csvtext.Header, error) {
+func (f *File) locate(find func(Options) (csvtext.Header, error)) (csvtext.Header, error) {
 	o := f.options
 	if o.Quote == "" && singleQuotedLine.Match(f.start.sample) {
 		return csvtext.Header{}, &Question{
@@ -60,10 +57,10 @@ func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (c
 	}
 
 	// Only the whole file can show its quoting. If that is not the one assumed so far, find the header again.
-	if err := f.checkEscapes(h, named); err != nil {
+	if err := f.checkEscapes(h); err != nil {
 		return h, err
 	}
-	o.Quote, err = f.chooseQuoting(h, named)
+	o.Quote, err = f.chooseQuoting(h)
 	if err != nil || o.Quote == h.Quoting {
 		return h, err
 	}

@@ -121,9 +121,9 @@ type inference struct {
 
 // inferCSV is Infer for CSV.
 func (f *File) inferCSV() (d Definition, err error) {
-	// Find the header. The argument false says that it does not name the columns of an existing table.
+	// Find the header.
 	x := inference{deadline: -1}
-	x.Header, err = f.locate(f.start.guessHeader, false)
+	x.Header, err = f.locate(f.start.guessHeader)
 	if err != nil {
 		return d, err
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -18,14 +17,9 @@ import (
 // mean a, or the three characters as they stand. Likewise, \t may mean a tab, or two characters. A file's beginning need not show
 // which, so the functions here read the whole file: chooseQuoting decides about quotes, and checkEscapes about backslashes.
 
-// dumpEscape matches the escapes that are typical of a database dump, because a Windows path does not contain them: \N at the
-// beginning of a cell, and \\ elsewhere.
-var dumpEscape = regexp.MustCompile(`(^|[\t|])\\N|[^\t|"]\\\\`)
-
 // checkEscapes returns a Question if the file has backslashes, and all of them are valid escapes in the text format of PostgreSQL
-// and MySQL. There is one exception. named says that the header names the columns of an existing table. If it is set, and no
-// escape is typical of a dump, the backslashes stay ordinary characters, and the Report gets a note.
-func (f *File) checkEscapes(h csvtext.Header, named bool) error {
+// and MySQL.
+func (f *File) checkEscapes(h csvtext.Header) error {
 	h.Quoting = csvtext.Escapes
 	r, err := f.records(h, "checking the backslashes")
 	if err != nil {
@@ -35,7 +29,6 @@ func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 	// Read the file as if it had escapes. Splitting a line fails if one of its backslashes is not a valid escape.
 	first := 0 // the first line that has a backslash
 	hasQuotes := false
-	looksLikeDump := false
 	for {
 		line, err := r.NextLine()
 		if errors.Is(err, io.EOF) && first > 0 {
@@ -43,7 +36,6 @@ func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 		}
 		hasQuotes = hasQuotes || bytes.IndexByte(line, '"') >= 0
 		if bytes.IndexByte(line, '\\') >= 0 && !r.IsMarkup(line) { // markup is a border or an end mark, and not a row
-			looksLikeDump = looksLikeDump || dumpEscape.Match(line)
 			first = cmp.Or(first, r.Line)
 			err = r.Split(line)
 		}
@@ -52,11 +44,6 @@ func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 		}
 	}
 
-	if named && !looksLikeDump {
-		f.notes = append(f.notes, fmt.Sprintf(`kept backslashes as ordinary characters, first at line %d; `+
-			`if they begin escapes, such as \t for a tab, import again and set the option "quote" to escape`, first))
-		return nil
-	}
 	q := &Question{
 		Problem: fmt.Sprintf(`line %d: backslashes may begin escapes, such as \t for a tab and \N for a missing value`, first),
 		Option:  "quote",
@@ -84,9 +71,8 @@ type quoteSurvey struct {
 }
 
 // chooseQuoting reads the whole file with and without quoting, and returns the value of the option Quote that explains it. If both
-// do, it returns a Question. If they fit equally well and the header names the columns of an existing table (named), it chooses
-// double quotes instead, and adds a note.
-func (f *File) chooseQuoting(h csvtext.Header, named bool) (string, error) {
+// do, it returns a Question.
+func (f *File) chooseQuoting(h csvtext.Header) (string, error) {
 	with, err := f.survey(h, csvtext.DoubleQuotes)
 	noQuotedCells := with.fit > csvtext.Broken && with.first == "" // so both give the same rows
 	if err != nil || noQuotedCells {
@@ -109,10 +95,6 @@ func (f *File) chooseQuoting(h csvtext.Header, named bool) (string, error) {
 	case with.fit == csvtext.Broken, with.bare && !with.escaped: // quoting breaks a row, or the writer evidently does not quote
 		return None, nil
 	case bothFit && writerQuotes:
-		return csvtext.DoubleQuotes, nil
-	case bothFit && named:
-		f.notes = append(f.notes, with.first+` was stored without its quotes; `+
-			`if quotes belong to the cells, import again and set the option "quote" to none`)
 		return csvtext.DoubleQuotes, nil
 	}
 	return "", &Question{

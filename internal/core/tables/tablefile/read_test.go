@@ -161,10 +161,9 @@ func TestNumberNotations(t *testing.T) {
 }
 
 func TestNotesExplainSurprises(t *testing.T) {
-	const file = "Sales\nid,n\na,1\nb,n/a\nTotal,1\n"
+	const file = "Sales\nid,n\na,1\nb,n/a\nc,1\n"
 	x, err := load(t, file, nil, Options{})
 	want := `chose the type text for 1 column (not all cells are numbers; if values are missing, drop the table and set the option "null" to n/a) at line 4, column 2 ("n"): "n/a"
-line 5 ("Total") was imported like any other row; if it is a sum, remove its key
 skipped 1 line (above the table) at line 1: "Sales"`
 	if got := strings.Join(x.Notes, "\n"); err != nil || got != want {
 		t.Errorf("got %s, %v", got, err)

@@ -24,6 +24,8 @@ type records struct {
 	options Options
 	hashRow string // for a note in the Report: the place of the first line that looks like a comment, but was taken as a row
 	begin   []byte // the first bytes of the current row, as they are written, for the advice in an error
+	// hasComments says that a comment or markup was skipped. Another value of the option Comment might make it a row.
+	hasComments bool
 }
 
 // records starts a pass over a CSV file, and skips to its first row.
@@ -62,6 +64,7 @@ func (r *records) each(f func() error) error {
 		// If NextLine has failed, line is empty, and the error is handled after Split below.
 		if r.options.Comment != None && r.IsMarkup(line) {
 			r.skip("border or end mark", r.Line, line)
+			r.hasComments = true
 			continue
 		}
 
@@ -72,6 +75,7 @@ func (r *records) each(f func() error) error {
 		}
 		if comment {
 			r.skip("comment", r.Line, line)
+			r.hasComments = true
 			continue
 		}
 
