@@ -118,6 +118,7 @@ def failure(function, *arguments):
 
 
 def test_assignment_agrees_with_numpy(direct, name, rng, monkeypatch):
+    monkeypatch.setattr(dmalloc.arrays._slices, "ATOMIC_BYTES", 600)
     monkeypatch.setattr(dmalloc.arrays._slices, "PART_BYTES", 200)
     monkeypatch.setattr(dmalloc.arrays._slices, "PART_RUNS", 20)
     changed = 0
@@ -172,8 +173,21 @@ def test_assignment_at_ten_times_the_usual_size(direct, name):
     direct.delete_array(name)
 
 
+@pytest.mark.parametrize("runs, size", [(1, 3_999_936), (3, 1_333_269), (16_000, 186)])
+def test_the_largest_atomic_assignments_are_one_transaction(proxied, proxy, name, runs, size):
+    model = np.zeros((runs, size + 1), "u1")
+    proxied.put_array(name, model)
+    array = proxied.get_array(name)
+    bodies = set()  # a retry has the same body
+    proxy.intercept = lambda request: bodies.add(request.body) if request.method == "POST" else None
+    array[:, 1:] = model[:, 1:] = np.random.default_rng(runs).integers(1, 256, (runs, size), "u1")
+    assert len(bodies) == 1
+    assert same(array.read(), model)
+    proxied.delete_array(name)
+
+
 def test_a_failed_assignment_says_whether_it_may_be_partial(proxied, proxy, name):
-    proxied.put_array(name, np.zeros((4001, 2)))
+    proxied.put_array(name, np.zeros((16_001, 2)))
     array = proxied.get_array(name)
     array._store = proxied.with_timeout(0.2)._arrays
     proxy.intercept = lambda request: refusal(503, "busy") if request.method == "POST" else None

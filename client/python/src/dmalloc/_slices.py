@@ -11,7 +11,14 @@ import numpy as np
 from ._interrupts import suppress
 from .errors import InvalidArgument, OutOfBounds
 
-# With the encoding of its addresses, a part fits into a transaction of any format: 1 MiB and 4,096 items.
+# An assignment within these limits is one transaction. They leave room below its 4 MiB and 16,384 items for the check
+# of the version, and for runs that become several writes.
+ATOMIC_BYTES = 4_000_000
+ATOMIC_RUNS = 16_000
+_RUN_OVERHEAD = 64  # the most that a transaction counts for a write, besides its data
+
+# A larger one is sent in concurrent parts of this size.
+# No single write exceeds it either, because a transaction limits each to 1 MiB.
 PART_BYTES = 512 << 10
 PART_RUNS = 4000
 
@@ -41,6 +48,9 @@ class Assignment:
         size, total = min(PART_BYTES, PART_RUNS * self._run), self.values.nbytes
         if not total:
             return []
+        runs = total // self._run
+        if runs <= ATOMIC_RUNS and total + runs * _RUN_OVERHEAD <= ATOMIC_BYTES:
+            return [range(total)]
         if size >= self.values.itemsize:
             size -= size % self.values.itemsize
         return [range(start, min(start + size, total)) for start in range(0, total, size)]
@@ -54,7 +64,7 @@ class Assignment:
             for count, distance in self._steps:
                 number, place = divmod(number, count)
                 offset += place * distance
-            end = min(position - skipped + self._run, part.stop)
+            end = min(position - skipped + self._run, position + PART_BYTES, part.stop)
             yield offset, data[position:end]
             position = end
 

@@ -114,8 +114,8 @@ class Array:
     def __setitem__(self, index: Any, value: ArrayLike) -> None:
         """Write only the selected elements. The index has integers, slices, ... and None.
 
-        The assignment is atomic if it covers up to 512 KiB in up to 4,000 contiguous runs. Otherwise each element is,
-        and a restore or a recovery stops it with TooOld.
+        The assignment is atomic if it has up to 16,000 contiguous runs and 4,000,000 bytes, counting 64 more for each
+        run. Otherwise each element is, and a restore or a recovery stops it with TooOld.
         """
         self._store.transport.refuse_in_transaction("assigning to an array")
         assignment = _slices.Assignment(self.shape, self.dtype, index, value)
