@@ -375,7 +375,7 @@ func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyI
 		return nil // the outcome is unknown; the participants will ask the home
 	}
 	if outcome := answer.OutcomeReply(); outcome.Committed {
-		message.Set(answer, message.AllocReply{Size: outcome.Size, Serial: outcome.Serial, Tag: outcome.Tag})
+		message.Set(answer, message.AllocatedReply{Size: outcome.Size, Serial: outcome.Serial, Tag: outcome.Tag})
 		return answer
 	}
 

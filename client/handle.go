@@ -23,9 +23,9 @@ func WithHandles(ctx context.Context, handles ...message.Handle) (context.Contex
 	return ctx, nil
 }
 
-// handleIn returns the handle of the allocation in a reply with a message.AllocReply. Its Txn is zero.
+// handleIn returns the handle of the allocation in a reply with a message.AllocatedReply. Its Txn is zero.
 func (h *Heap) handleIn(reply *message.Message, a message.Addr, size uint64) message.Handle {
-	serial := cmp.Or(reply.AllocReply().Serial, message.UnstampedSerial(reply.Index))
+	serial := cmp.Or(reply.AllocatedReply().Serial, message.UnstampedSerial(reply.Index))
 	return h.usable(message.Handle{Address: a, Size: size, Serial: serial})
 }
 

@@ -11,20 +11,34 @@ package message
 // A sender calls message.Set(m, CASRequest{Old: 1, New: 2}), and the receiver reads m.CASRequest().Old. The other fields of the
 // message, such as Address and Data, are used directly. Section numbers refer to the specification in doc.go and doc_*.go.
 
-// AllocReply is the reply to MALLOC, RESERVE, COMMIT, TAKE, DUMP or TAG. A RUN or a change of keys that runs out of memory also sets Largest.
+// AllocReply is the reply to MALLOC, RESERVE, COMMIT or TAG. A RUN or a change of keys that runs out of memory also sets Largest.
 type AllocReply struct {
 	Size    uint64
 	Largest uint64 // with OutOfMemory: the largest size that fits
-	Serial  uint64 // with Done: that of the allocation; 0 if it was made before SerialsFormat
 	Tag     uint64 // the tag of the allocation's name, even if the name is pending or was refused; 0 without a name
 }
 
 func (v AllocReply) Operands() Operands {
-	return Operands{Size: v.Size, Value: max(v.Largest, v.Serial), Token: v.Tag}
+	return Operands{Size: v.Size, Value: v.Largest, Token: v.Tag}
 }
 
 func (m *Message) AllocReply() AllocReply {
-	return AllocReply{Size: m.Size, Largest: m.Value, Serial: m.Value, Tag: m.Token}
+	return AllocReply{Size: m.Size, Largest: m.Value, Tag: m.Token}
+}
+
+// AllocatedReply is a successful reply to MALLOC, RESERVE, COMMIT, TAKE or DUMP.
+type AllocatedReply struct {
+	Size   uint64
+	Serial uint64 // 0 if the allocation was made before SerialsFormat
+	Tag    uint64 // as in AllocReply
+}
+
+func (v AllocatedReply) Operands() Operands {
+	return Operands{Size: v.Size, Value: v.Serial, Token: v.Tag}
+}
+
+func (m *Message) AllocatedReply() AllocatedReply {
+	return AllocatedReply{Size: m.Size, Serial: m.Value, Tag: m.Token}
 }
 
 // CASRequest is a CAS, which stores New if the word equals Old.

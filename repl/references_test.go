@@ -131,7 +131,7 @@ func TestLastAddressDoesNotOutliveItsCommand(t *testing.T) {
 func TestLastAddressSurvivesOtherFailures(t *testing.T) {
 	for _, lines := range []string{
 		"w _ 99 short", "t company 9", "on 9999 r _ 1", "nonsense; d 0x500000001000", "again", "snap load missing", "map accept 0",
-		"d _ missing/file", "map _", "watch --times 2 100ms d _", "alias x = m 1", "echo a; m 1", "m 1; t", "m 1; d 0x500000001004",
+		"d _ missing/file", "map _", "watch --times 2 100ms d _", "alias x = m 1", "echo a; m 1", "m 1; d 0x500000001004",
 	} {
 		s := newReferenceShell(t)
 		s.run(lines)

@@ -84,7 +84,7 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 // allocated returns the reply to the request that has made the allocation r.
 func (c *Company) allocated(r record) Result {
 	x := Result{Address: c.addr(r.at), Blocks: c.blocks(r), Acks: r.acks}
-	return WithView(x, message.AllocReply{Size: r.size, Serial: r.serial})
+	return WithView(x, message.AllocatedReply{Size: r.size, Serial: r.serial})
 }
 
 // free applies FREE. An allocation that spans companies becomes inaccessible, but its addresses stay in use until FINISH reports that

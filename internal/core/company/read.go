@@ -75,7 +75,7 @@ func (c *Company) dump(m *message.Message) *message.Message {
 	x.Index = c.index
 	a := x.Answer(m)
 	if x.Code == message.Done {
-		message.Set(a, message.AllocReply{Size: r.size, Serial: c.handleOf(r).Serial})
+		message.Set(a, message.AllocatedReply{Size: r.size, Serial: c.handleOf(r).Serial})
 		a.SetAcks(r.acks) // after Set, which overwrites it
 	}
 	return a

@@ -251,7 +251,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		e.Changed = append(e.Changed, c.addr(r.at))
 	}
 
-	operands := answer.View().AllocReply()
+	operands := answer.View().AllocatedReply()
 	operands.Tag = p.ID
 	answer = WithView(answer, operands)
 	answer.Index = e.index

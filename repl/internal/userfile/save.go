@@ -135,13 +135,3 @@ func (w fileWriter) explain(n int, err error) (int, error) {
 func refuse(name, why string) error {
 	return message.Errorf(message.InvalidArgument, "cannot write %s: %s", message.Quote(name), why)
 }
-
-// Replace is Save for a public file.
-func Replace(name string, write func(io.Writer) error) error {
-	return Save(name, Options{Access: Public}, write)
-}
-
-// ReplacePrivate is Save for an archive.
-func ReplacePrivate(name string, write func(io.Writer) error) error {
-	return Save(name, Archive(), write)
-}

@@ -453,7 +453,7 @@ func (s *Allocator) handleTake(m *message.Message, reply func(*message.Message))
 	a := m.Answer(message.Done, "")
 	a.Address = x.Address
 	a.Blocks = x.Blocks
-	message.Set(a, message.AllocReply{Size: x.Size, Serial: x.Handle.Serial})
+	message.Set(a, message.AllocatedReply{Size: x.Size, Serial: x.Handle.Serial})
 	reply(a)
 }
 
