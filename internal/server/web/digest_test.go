@@ -57,7 +57,7 @@ func TestChecksums(t *testing.T) {
 		t.Fatal(w.Body)
 	}
 	w := ask(s, "PUT", "/v1/memory/0x500000002000", strings.Repeat("x", 5<<20), "Content-Digest: sha-256=:"+b64(sha[:])+":")
-	if w.Code != 400 || !strings.Contains(w.Body.String(), "nothing was changed") || len(h.writes) != 0 {
+	if w.Code != 400 || !strings.Contains(w.Body.String(), "does not match the checksum") || len(h.writes) != 0 {
 		t.Errorf("%d %s, writes of %v", w.Code, w.Body, h.writes)
 	}
 }

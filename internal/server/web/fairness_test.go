@@ -175,7 +175,7 @@ func TestOnlySlowTransfersAreEvicted(t *testing.T) {
 			})
 		}
 		wg.Go(func() { expectStatus(stalled, http.StatusServiceUnavailable) })
-		c.expect(200, transferGrace*3/2, 1, "a", "GET "+largeAddress, "")
+		c.expect(200, transferGrace*3/2, 1, "a", "GET "+largeAddress+"?size=1MiB", "")
 		wg.Wait()
 	})
 }

@@ -296,8 +296,7 @@ func TestTooManyAtOnceAndClose(t *testing.T) {
 	answers := make(chan string, 2)
 	for _, request := range []string{
 		"POST /v1/malloc HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n{\"size\":1}",
-		// Half of the body is still to come, so net/http does not watch whether the client hangs up.
-		"PUT /v1/memory/0x500000002000 HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2097152\r\n\r\n" + strings.Repeat("x", message.MaxData),
+		"PUT /v1/memory/0x500000002000 HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2097152\r\n\r\n" + strings.Repeat("x", 2*message.MaxData),
 	} {
 		go func() { answers <- raw(t, address, request) }()
 		<-h.waiting

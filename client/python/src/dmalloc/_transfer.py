@@ -32,7 +32,8 @@ def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]], handle:
             if len(view) > _REQUEST and _was_cut_off(error):
                 error.message = (
                     f"cannot read {len(view)} bytes at {address:#x}: the node cut its response off, as it does if the "
-                    f"bytes change during the read; read them when no one is writing, or at most 4 MiB at a time ({error})"
+                    "bytes change during the read; read them when no one is writing, "
+                    f"or at most 4 MiB at a time ({error})"
                 )
                 error.args = (error.message,)
             raise
