@@ -31,6 +31,9 @@ func TestAgainAppliesOnce(t *testing.T) {
 			}
 			a := m.Answer(message.Done, "")
 			a.Address, a.Value = done[m.Seq], 41
+			if m.Op == message.MALLOC {
+				a.Size = m.Size
+			}
 			return a
 		}
 		h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: node, 1: redirectTo(0), 2: redirectTo(0)})

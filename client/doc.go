@@ -23,7 +23,7 @@
 //
 // [batches.BatchClient] has vectored memory operations, which are much faster than as many single calls.
 //
-//	MallocBatch FreeBatch WriteBatch ReadBatch
+//	MallocBatch MallocHandles FreeBatch WriteBatch ReadBatch
 //
 // [tables.TableClient] has sharded key-value tables. [TableOf], [ContentOf] and [Ref] give them Go types.
 //

@@ -23,7 +23,7 @@ func txnEnded(m *message.Message) Result {
 }
 
 // reserve applies RESERVE, which reserves Size bytes for an allocation whose home is company Value. Its reply, like that
-// to COMMIT, is a message.AllocReply, whose Serial is in Value.
+// to COMMIT, is a message.AllocatedReply, whose Serial is in Value.
 func (c *Company) reserve(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
 		return txnEnded(m)
