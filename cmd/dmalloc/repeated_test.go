@@ -41,7 +41,7 @@ func TestNodeConfigEntriesThatDisagree(t *testing.T) {
 func TestOptionsThatDisagree(t *testing.T) {
 	samples := [][2]string{
 		{"1", "2"}, {"1s", "2s"}, {"true", "false"}, {"info", "warn"}, {"json", "csv"},
-		{"json", "text"}, {"majority", "all"}, {"on", "off"},
+		{"json", "text"}, {"majority", "all"}, {"on", "off"}, {"a.dot", "b.dot"},
 	}
 	first, second, last := allFlags(root()), allFlags(root()), allFlags(root())
 	for name, flag := range last {

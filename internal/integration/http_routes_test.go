@@ -108,10 +108,10 @@ func httpLike(pattern, s string) bool {
 
 // httpGoodRequests are in order: later rows use what earlier ones have created.
 func httpGoodRequests() []httpGoodRequest {
-	const described = `{"address":"` + httpFirst + `","size":100,"state":"allocated","blocks":[{"address":"` + httpFirst + `","size":100,"company":1,"nodes":[0,1,2]}]`
+	const described = `{"address":"` + httpFirst + `","size":100,"state":"allocated","blocks":[{"address":"` + httpFirst + `","size":100,"company":1,"nodes":[0,1,2]}],"handle":"` + httpFirst + `.100.…"`
 	const oldPage, newPage = `{"_id":"p","entries":[{"_id":"a","_sig":"1","n":9007199254740993}]}`, `{"_id":"p","entries":[{"_id":"a","_sig":"2"}]}`
 	return []httpGoodRequest{
-		{"malloc", "POST", "/v1/malloc", `{"size":100}`, 201, `{"address":"0x500000001070","size":100,"blocks":[{"address":"0x500000001070","size":100,"company":1,"nodes":[0,1,2]}]}`},
+		{"malloc", "POST", "/v1/malloc", `{"size":100}`, 201, `{"address":"0x500000001070","size":100,"blocks":[{"address":"0x500000001070","size":100,"company":1,"nodes":[0,1,2]}],"handle":"0x500000001070.100.…"}`},
 		{"malloc", "POST", "/v1/malloc?timeout=30", " {\n\"size\" : 1 } ", 201, `{"address":"0x5000000010e0",…`},
 		{"listAllocations", "GET", "/v1/allocations?limit=1", "", 200, `{"allocations":[` + described + `}],"next":"0x500000001070"}`},
 		{"listAllocations", "GET", "/v1/allocations?from=0x500000000000&company=1&node=2&state=allocated", "", 200, `{"allocations":[{"address":"0x500000001000",…"0x500000001070",…}]}`},
@@ -203,9 +203,9 @@ func httpGoodRequests() []httpGoodRequest {
 		{"pushDocument", "PUT", "/v1/pagers/news/documents/a?token=7", `{"entries":[]}`, 200, `{"rev":"7","hash":"1"}`},
 		{"evictDocument", "DELETE", "/v1/pagers/news/documents/a?token=7", "", 204, ""},
 
-		{"malloc", "POST", "/v1/malloc", `{"size":10,"name":"config"}`, 201, `{"address":"0x…,"name":"config"}`},
-		{"makeBlock", "PUT", "/v1/allocations/config", `{"size":10}`, 200, `{"address":"0x…,"name":"config","created":false}`},
-		{"malloc", "POST", "/v1/malloc", `{"size":10,"acks":"all"}`, 201, `{"address":"0x…,"acks":"all"}`},
+		{"malloc", "POST", "/v1/malloc", `{"size":10,"name":"config"}`, 201, `{"address":"0x…,"name":"config","handle":"0x…"}`},
+		{"makeBlock", "PUT", "/v1/allocations/config", `{"size":10}`, 200, `{"address":"0x…,"name":"config","handle":"0x…","created":false}`},
+		{"malloc", "POST", "/v1/malloc", `{"size":10,"acks":"all"}`, 201, `{"address":"0x…,"acks":"all","handle":"0x…"}`},
 		{"write", "PUT", "/v1/memory/config", "named", 200, `…"size":5,…`},
 		{"read", "GET", "/v1/memory/config?size=5", "", 200, "named"},
 		{"listNames", "GET", "/v1/names", "", 200, `{"names":[{"name":"config","address":"0x…"}]}`},

@@ -112,7 +112,7 @@ func TestShellPipedSnapshotIsAlone(t *testing.T) {
 			} {
 				o.Output = output
 				status, out, said := l.run(o)
-				if status != repl.ExitOK || !strings.Contains(said, "copies") || !strings.Contains(said, "registers") {
+				if status != repl.ExitOK || !strings.Contains(said, "copies") || !strings.Contains(said, "job modules") {
 					t.Errorf("%s, %q: status %d: %s", output, o.Commands, status, said)
 				}
 				shellCheckSnapshotFile(t, out)

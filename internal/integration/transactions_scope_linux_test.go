@@ -41,10 +41,10 @@ var (
 		client.Heap.TableRemovePrefix client.Table.RemovePrefix client.Heap.RequireLock
 		client.Heap.TablePutTTL client.Heap.TableLoadTTL client.Table.PutTTL client.Table.PutIfTTL
 		client.Heap.TableIncrement client.Heap.TableExpire client.Heap.TablePersist client.Table.Increment client.Table.Expire client.Table.Persist
-		client.Heap.MallocBatch client.Heap.FreeBatch client.Heap.WriteBatch client.Heap.TablePutBatch client.Table.PutBatch
+		client.Heap.MallocBatch client.Heap.MallocHandles client.Heap.FreeBatch client.Heap.WriteBatch client.Heap.TablePutBatch client.Table.PutBatch
 		client.Heap.EditDocument client.Heap.DropDocument client.Table.Put client.Table.PutIf client.Table.Remove client.Content.Put`)
 	// These cannot return an error. They must send nothing.
-	silent = strings.Fields(`client.WithPast client.WithRestoreFence client.WithReceipts client.StillLeaving client.Heap.TookOver client.ForNodes.Knows
+	silent = strings.Fields(`client.WithPast client.WithRestoreFence client.WithHandles client.WithReceipts client.StillLeaving client.Heap.TookOver client.ForNodes.Knows
 		client.ForNodes.Replica client.ForNodes.Applied client.ForNodes.Mapds client.ForNodes.AuditRegister client.ForNodes.Pieces`)
 )
 
@@ -100,6 +100,7 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 	}
 	for name, fn := range map[string]any{
 		"client.Dial": client.Dial, "client.DialWith": client.DialWith, "client.WithPast": client.WithPast, "client.WithRestoreFence": client.WithRestoreFence, "client.WithReceipts": client.WithReceipts,
+		"client.WithHandles":  client.WithHandles,
 		"client.StillLeaving": client.StillLeaving, "copy.Open": copy.Open, "mem.Open": mem.Open,
 		"copy.OpenIn": func(ctx context.Context) error { // it cannot fail, so the copy does
 			c := copy.OpenIn(ctx, nil, copy.Kept{}, h, copy.Options{})
@@ -244,7 +245,7 @@ func (f *scopeFixture) arguments(method, name string) []any {
 		"TablePut": {anyVersion}, "TableRemove": {anyVersion}, "TableLoad": {anyVersion}, "PutIf": {anyVersion},
 		"TablePutTTL": {anyVersion}, "TableLoadTTL": {anyVersion}, "PutIfTTL": {anyVersion}, "RequireLock": {f.lock.Token()},
 		"TableExpire": {anyVersion}, "TablePersist": {anyVersion},
-		"MallocBatch": {[]uint64{8}}, "FreeBatch": {[]message.Addr{f.block}}, "WriteBatch": {ranges}, "ReadBatch": {ranges},
+		"MallocBatch": {[]uint64{8}}, "MallocHandles": {[]uint64{8}}, "FreeBatch": {[]message.Addr{f.block}}, "WriteBatch": {ranges}, "ReadBatch": {ranges},
 		"TablePutBatch": {[]client.Put{{Key: "t", Value: []byte("1")}}}, "PutBatch": {keys, []int{1}},
 		"TableGetBatch": {keys}, "TableGetBatchUpTo": {keys, 100}, "GetBatch": {keys},
 		"CompareAndSwap": {uint64(0)}, "Lease": {"read"}, "Past": {f.snapshot}, "Restore": {f.snapshot}, "CheckSnapshot": {f.snapshot},

@@ -18,7 +18,7 @@ func (c *Company) catchUp(m *message.Message, off uint64) *message.Message {
 		to := min((run.First+run.Pages)*message.PageSize, off+m.Size)
 		total += to - from
 		if total > message.MaxAtomic {
-			r := refuse(message.Conflict, "more than %s of the %s at %s have changed; read them again",
+			r := refuse(message.Conflict, "more than %s of the %s at %s have changed; read them again", // REFUSAL5
 				message.SizeText(message.MaxAtomic), message.SizeText(m.Size), m.Address)
 			r.Index = c.index
 			return r.Answer(m)

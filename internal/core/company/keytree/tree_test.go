@@ -138,8 +138,10 @@ func TestTreeMatchesAMap(t *testing.T) {
 					t.Fatalf("seed %d, round %d: %d keys from %q to %q, overdue: %v", seed, round, n, from, before, due)
 				}
 				var outside uint64
-				for _, r := range slices.Concat(within(want, "", from), within(want, before, "\xff\xff\xff\xff")) {
-					outside = earlier(outside, r.Deadline())
+				for _, r := range want {
+					if r.key < from || r.key >= before {
+						outside = earlier(outside, r.Deadline())
+					}
 				}
 				if next := m.NextDeadlineOutside([]byte(from), []byte(before)); from < before && next != outside {
 					t.Fatalf("seed %d, round %d: the next deadline outside %q to %q is %d, want %d", seed, round, from, before, next, outside)
