@@ -93,7 +93,11 @@ func (c *machine) noteDeadline() {
 	if x := &c.expiry; x.timed != h.Company {
 		x.timed = h.Company
 		x.locks = newLockTimers(func() { wait.Signal(x.wake) })
+		// A restore or a recovery has given each lock a new token. Nobody can renew or release it, so a margin would only block others.
+		x.locks.fenced = h.renewed
 		h.TimeLocks(x.locks)
+		x.locks.fenced = false
+		h.renewed = false
 	}
 
 	next := h.NextDeadline()

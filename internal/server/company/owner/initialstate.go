@@ -153,6 +153,7 @@ func (h *Host) loadInitialState(assignment Assignment, state Machine) error {
 		// The state may be older than what clients have seen, so Renew gives all keys new versions.
 		if heap, ok := state.(*Heap); ok {
 			heap.Renew(FirstIndex(assignment.Generation))
+			heap.renewed = true
 			if restoring {
 				return heap.SetReceiptTree(assignment.Tree)
 			}

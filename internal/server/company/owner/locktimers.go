@@ -27,6 +27,8 @@ type lockTimers struct {
 	byKey map[string]lockTimer
 	byEnd ordered.Tree[lockTimer]
 	wake  func() // called when the earliest end has become earlier
+
+	fenced bool // the locks that are being started have no holders, and so get no unknownTTLMargin
 }
 
 type lockTimer struct {
@@ -48,8 +50,11 @@ func (t *lockTimers) Start(key []byte, ttlMS uint64) {
 }
 
 func (t *lockTimers) StartUntil(key []byte, deadline uint64) {
-	left := time.Until(time.UnixMilli(int64(deadline)))
-	t.start(string(key), min(max(left, 0), longestLock)+unknownTTLMargin)
+	left := min(max(time.Until(time.UnixMilli(int64(deadline))), 0), longestLock)
+	if !t.fenced {
+		left += unknownTTLMargin
+	}
+	t.start(string(key), left)
 }
 
 func (t *lockTimers) start(key string, ttl time.Duration) {

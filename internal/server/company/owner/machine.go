@@ -38,9 +38,12 @@ type Machine interface {
 type Heap struct {
 	*company.Company
 	cfg company.Config
+
+	// renewed says that a restore or a recovery has just given all keys new versions. noteDeadline clears it.
+	renewed bool
 }
 
-func NewHeap(cfg company.Config) *Heap { return &Heap{company.New(cfg), cfg} }
+func NewHeap(cfg company.Config) *Heap { return &Heap{Company: company.New(cfg), cfg: cfg} }
 
 // InitialState returns a snapshot from which a new log can start.
 func (h *Heap) InitialState() io.WriterTo { return h.Company.Snapshot().ForNewLog() }
