@@ -23,7 +23,7 @@ out_of_memory: cannot allocate 2 MiB: the largest free range in company 1 is 101
 table
 ----
 ok size 3 index 5
-data "[{\"address\":\"0x500000001000\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001000\",\"size\":100,\"company\":1,\"nodes\":null}]},{\"address\":\"0x500000001070\",\"size\":1,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001070\",\"size\":1,\"company\":1,\"nodes\":null}]},{\"address\":\"0x500000002000\",\"size\":5000,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000002000\",\"size\":5000,\"company\":1,\"nodes\":null}]}]"
+data "[{\"address\":\"0x500000001000\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001000\",\"size\":100,\"company\":1,\"nodes\":null}],\"handle\":\"0x500000001000.100.1\"},{\"address\":\"0x500000001070\",\"size\":1,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001070\",\"size\":1,\"company\":1,\"nodes\":null}],\"handle\":\"0x500000001070.1.1\"},{\"address\":\"0x500000002000\",\"size\":5000,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000002000\",\"size\":5000,\"company\":1,\"nodes\":null}],\"handle\":\"0x500000002000.5000.1\"}]"
 
 write addr=0x500000001000 data=hello
 read addr=0x500000001000 size=8
@@ -78,7 +78,7 @@ out_of_bounds: cannot access 8 bytes at 0x500000001060: the allocation of 100 by
 dump addr=0x500000003000
 dump addr=0x500000004000
 ----
-ok 0x500000002000 size 5000 index 18
+ok 0x500000002000 size 5000 value 1 index 18
 block 0x500000002000 size 5000 in company 1 behind 0x500000002000
 not_allocated: 0x500000004000 is not allocated; the preceding allocation is 5000 bytes at 0x500000002000 index 18
 
@@ -115,7 +115,7 @@ log 27: S1 allocate 0x500000001000 80
 ok 0x500000001000 size 8 index 27
 data "\x00\x00\x00\x00\x00\x00\x00\x00"
 ok size 1 value 87960930230272 index 27
-data "[{\"address\":\"0x500000001070\",\"size\":1,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001070\",\"size\":1,\"company\":1,\"nodes\":null}]}]"
+data "[{\"address\":\"0x500000001070\",\"size\":1,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001070\",\"size\":1,\"company\":1,\"nodes\":null}],\"handle\":\"0x500000001070.1.1\"}]"
 
 term term=3
 term term=2

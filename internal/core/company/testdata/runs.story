@@ -195,7 +195,7 @@ changed 0x500000001f50
 log 17: S1 claim 0x5000000011c0 100
 ok size 36 value 4 token 2 length 6 index 18
 ok size 5 index 18
-data "[{\"address\":\"0x500000001000\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001000\",\"size\":100,\"company\":1,\"nodes\":null}]},{\"address\":\"0x500000001150\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001150\",\"size\":100,\"company\":1,\"nodes\":null}]},{\"address\":\"0x5000000011c0\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x5000000011c0\",\"size\":100,\"company\":1,\"nodes\":null}]},{\"address\":\"0x500000001230\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001230\",\"size\":100,\"company\":1,\"nodes\":null}]},{\"address\":\"0x5000000012a0\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x5000000012a0\",\"size\":100,\"company\":1,\"nodes\":null}]}]"
+data "[{\"address\":\"0x500000001000\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001000\",\"size\":100,\"company\":1,\"nodes\":null}],\"handle\":\"0x500000001000.100.1\"},{\"address\":\"0x500000001150\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001150\",\"size\":100,\"company\":1,\"nodes\":null}],\"handle\":\"0x500000001150.100.1\"},{\"address\":\"0x5000000011c0\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x5000000011c0\",\"size\":100,\"company\":1,\"nodes\":null}],\"handle\":\"0x5000000011c0.100.1\"},{\"address\":\"0x500000001230\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001230\",\"size\":100,\"company\":1,\"nodes\":null}],\"handle\":\"0x500000001230.100.1\"},{\"address\":\"0x5000000012a0\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x5000000012a0\",\"size\":100,\"company\":1,\"nodes\":null}],\"handle\":\"0x5000000012a0.100.1\"}]"
 
 # Settled: what was handed out stays, and the session is over.
 settle node=3 session=7 length=1
@@ -243,7 +243,7 @@ fenced: RUN from node 3 in session 7 arrived too late: company 1 has already rec
 fenced: CLAIM from node 3 in session 7 arrived too late: company 1 has already reclaimed its preallocated blocks; nothing was changed index 21
 ok index 22
 ok size 3 index 22
-data "[{\"address\":\"0x500000001000\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001000\",\"size\":100,\"company\":1,\"nodes\":null}]},{\"address\":\"0x500000001150\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001150\",\"size\":100,\"company\":1,\"nodes\":null}]},{\"address\":\"0x5000000011c0\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x5000000011c0\",\"size\":100,\"company\":1,\"nodes\":null}]}]"
+data "[{\"address\":\"0x500000001000\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001000\",\"size\":100,\"company\":1,\"nodes\":null}],\"handle\":\"0x500000001000.100.1\"},{\"address\":\"0x500000001150\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x500000001150\",\"size\":100,\"company\":1,\"nodes\":null}],\"handle\":\"0x500000001150.100.1\"},{\"address\":\"0x5000000011c0\",\"size\":100,\"state\":\"allocated\",\"blocks\":[{\"address\":\"0x5000000011c0\",\"size\":100,\"company\":1,\"nodes\":null}],\"handle\":\"0x5000000011c0.100.1\"}]"
 company 1 from 0x500000000000 to 0x501000000000: used 300, charged 336 of 1048576, room 1044480, allocations 3
 index 22, clock 1022 ms, node client leads in term 0 since index 0
   0x500000001000 allocated 100

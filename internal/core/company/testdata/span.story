@@ -111,7 +111,7 @@ not_allocated: 0x501000001000 is not allocated; run `t` to list the allocations 
 
 dump addr=0x500000003000
 ----
-ok 0x500000001000 size 8292 txn ab000000/9 index 9
+ok 0x500000001000 size 8292 value 1 txn ab000000/9 index 9
 block 0x500000001000 size 4096 in company 1 behind 0x500000001000
 block 0x500000002000 size 4096 in company 2 behind 0x501000001000
 block 0x500000003000 size 100 in company 3 behind 0x502000001000
