@@ -39,8 +39,8 @@ def test_a_block_never_reaches_the_next_allocation_at_its_address(direct, source
     for use in STALE_USES.values():
         with pytest.raises(dmalloc.Error) as refusal:
             use(direct, block)
-        error = refusal.value
-        assert (error.errors[0] if isinstance(error, dmalloc.BatchError) else error).code in ("not_allocated", "already_free")
+        error = refusal.value.errors[0] if isinstance(refusal.value, dmalloc.BatchError) else refusal.value
+        assert error.code in ("not_allocated", "already_free")
     assert bytes(other) == bytes(48) and "stale" not in direct.names()
     direct.free_batch(made)
 

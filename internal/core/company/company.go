@@ -179,7 +179,7 @@ type Extent struct {
 	Txn         message.Txn     // zero unless the allocation spans companies
 	Blocks      []message.Block // all blocks of the allocation, at its home
 	Acks        message.Acks    // the allocation's acks setting
-	Handle message.Handle // of an allocation, at its home
+	Handle      message.Handle  // of an allocation, at its home
 }
 
 // extent describes a record. A block that has no owner yet, such as a preallocated one, is shown as reserved.

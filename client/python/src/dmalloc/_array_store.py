@@ -156,23 +156,9 @@ class ArrayStore:
         for allocation in unused:
             # A program still has it mapped, or another collector was faster. An unknown name is an InvalidArgument.
             with contextlib.suppress(errors.InUse, errors.InvalidArgument, errors.NotAllocated, errors.AlreadyFree):
-                self._free(allocation)
+                self.transport.request("DELETE", _wire.path("/v1/allocations", allocation))
                 freed += 1
         return freed
-
-    def _free(self, allocation: str) -> None:
-        # A node resolves a name and frees its address in two steps. Between them, another collector could free the
-        # allocation, and a new one could get the address. So the free is conditional on the name at the block's end.
-        block = blocks.look_up(self.transport, allocation)
-        condition = {"address": hex(block.address + block.size - len(allocation)), "value": allocation}
-        change = {"free": {"address": hex(block.address)}}
-        try:
-            self.transport.json("POST", "/v1/transactions", {"if": [condition], "do": [change]})
-        except (errors.Conflict, errors.OutOfBounds, errors.Unsupported, errors.InvalidArgument):
-            # Its writer ended early, or it spans companies. All collectors use one key, so only one free is applied.
-            # That would not do for a mapped array, because the key would also repeat the error in_use.
-            path = _wire.path("/v1/allocations", allocation)
-            self.transport.request("DELETE", path, headers={"Idempotency-Key": allocation})
 
 
 def _prefix(name: str) -> str:

@@ -40,7 +40,7 @@ var (
 		Name:     "address",
 		Kind:     input.Address,
 		Required: true,
-		About:    "a heap address, an allocation name, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes",
+		About:    "a heap address, an allocation name, a handle, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes",
 	}
 	// lockField and tokenField make up a condition that requires a lock.
 	lockField = input.Field{
@@ -59,7 +59,7 @@ var conditionObject = &input.Object{
 			Name:    "address",
 			Kind:    input.Address,
 			Example: input.SampleAddress,
-			About:   "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes",
+			About:   "the location of the bytes to compare: a heap address, an allocation name or a handle; append +N for an offset of N bytes",
 		},
 		input.TextValueField,
 		input.Base64DataField,
