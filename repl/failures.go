@@ -40,14 +40,31 @@ func (s *Shell) refuseAfterFailure(c *Call, warning string) error {
 
 // reportFailed tells the features about a command of a script that has failed, or has a syntax error.
 func (s *Shell) reportFailed(c *Command) {
-	if s.Ask != nil || c.Verb == nil {
+	if s.Ask != nil {
 		return
 	}
+	if c.Verb == nil {
+		c = meantGuard(c.name)
+	}
 	for _, f := range features {
-		if f.Failed != nil {
+		if c != nil && f.Failed != nil {
 			f.Failed(s, c)
 		}
 	}
+}
+
+// guards are the commands on which the changes after them rely.
+var guards = []string{"lock", "begin"}
+
+// meantGuard returns the guard of which an unknown word is a misspelling, without arguments, or nil.
+func meantGuard(word string) *Command {
+	for _, name := range suggestedCommands(strings.ToLower(word), verbs()) {
+		if slices.Contains(guards, name) {
+			c, _ := parseNext(name) // the missing arguments do not matter
+			return &c
+		}
+	}
+	return nil
 }
 
 // changesBarred returns the reason why a script may not change data now, or nil if it may.

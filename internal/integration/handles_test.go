@@ -157,11 +157,11 @@ func TestShellLastAddressReachesOnlyItsAllocation(t *testing.T) {
 			l := newShellLauncher(t, 1, testcluster.Companies(1))
 			// The script waits at the line "pause" while another client allocates, because the shell's own `m` would move `_`.
 			before, after, _ := strings.Cut(script, "pause\n")
-			said := l.runScriptWithPause(before, after+"w _ 8 intruder\nf _\n", func() {
+			said := l.runScriptWithPause(before, after+"who _\nw _ 8 intruder\nf _\n", func() {
 				x := ok(l.conn.MallocNamed(t.Context(), 64, "theirs"))(t)
 				ok(l.conn.WriteAt(t.Context(), []byte("precious"), x.Address))(t)
 			})
-			wantText(t, script, said, "no longer exists")
+			wantText(t, script, said, "no longer exists", " allocated ")
 			wantText(t, "the other client's block", l.do("r theirs 8"), "precious")
 		})
 	}

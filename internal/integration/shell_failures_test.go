@@ -75,7 +75,7 @@ func TestScriptRefusesChangesWithoutItsLock(t *testing.T) {
 			"m 8",
 			strings.Repeat("kv put t key 1\n", 2*group.MinOps),
 		}
-		for _, failure := range []string{"lock busy", "lock free --ttl", "lock free --wiat 1s", "lock", "lock busy; lock free"} {
+		for _, failure := range []string{"lock busy", "lock free --ttl", "lock free --wiat 1s", "lock", "lokc free", "lock busy; lock free"} {
 			for _, change := range changes {
 				status, _, said := l.run(repl.Options{In: strings.NewReader(failure + "\n" + change), Yes: true})
 				if status != repl.ExitFailed || !strings.Contains(said, "cannot change data until") {

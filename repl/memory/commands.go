@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/command/byname"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/command/scatter"
 	"dmalloc/internal/core/plural"
@@ -236,7 +237,11 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	id, inside := a.Company() // by the address ranges; inside is false if no company's range has the address
-	found, err := s.Heap.Lookup(c.Ctx, a)
+	ctx := c.Ctx
+	if from, _ := byname.From(ctx).At(a); from.Serial != 0 { // the question is about the address, not about the allocation of `_`
+		ctx = byname.Begin(ctx)
+	}
+	found, err := s.Heap.Lookup(ctx, a)
 	code := message.CodeOf(err)
 	isFree := code == message.NotAllocated || code == message.AlreadyFree
 	var allocation, size any // nil, and so null in JSON, unless the address is allocated
