@@ -53,7 +53,9 @@ def test_a_stale_block_in_a_batch_does_not_borrow_the_check_of_its_successor(dir
         made.append(direct.malloc(80))
     writes = [(stale, 0, b"stale"), (made[-1], 8, b"new")]
     for order in (writes, writes[::-1]):
+        made[-1].write(bytes(80))
         failure = pytest.raises(dmalloc.BatchError, direct.write_batch, order).value
+        assert len(failure.errors) == 1
         assert isinstance(failure.errors[order.index(writes[0])], dmalloc.NotAllocated)
-    assert made[-1].read(0, 11) == bytes(8) + b"new"
+        assert made[-1].read(0, 11) == bytes(8) + b"new"
     direct.free_batch(made)

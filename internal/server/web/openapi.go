@@ -93,7 +93,7 @@ func (rt *Route) pathParam(i int) (PathParam, bool) {
 		return PathParam{
 			Schema: object{"type": "string"},
 			About: "a heap address or register number, in decimal or in hexadecimal with 0x. " +
-				"An allocation name can be used in place of a heap address",
+				"The name or the handle of an allocation can be used in place of a heap address",
 		}, true
 	case "{id}":
 		return PathParam{

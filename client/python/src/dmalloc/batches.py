@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import functools
 import operator
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from . import _wire, blocks
@@ -13,7 +13,7 @@ from ._batch import MAX_DATA, Batch, Element
 from ._interrupts import suppress
 from ._transport import Transport
 from .blocks import Block
-from .errors import AlreadyFree, Error, OutOfMemory
+from .errors import AlreadyFree, Error, NotAllocated, OutOfMemory
 
 
 def allocate(transport: Transport, sizes: Iterable[int]) -> list[Block]:
@@ -55,7 +55,7 @@ def free(transport: Transport, items: Iterable[Block]) -> None:
     def decode(index: int, result: Any) -> None:
         asked[index]._freed = True
 
-    Batch(transport, "free", decode).run(asked, encode)
+    Batch(transport, "free", decode, _alone(lambda index: asked[index].free())).run(asked, encode)
 
 
 def write(transport: Transport, writes: Iterable[tuple[Block, int, _wire.Buffer]]) -> None:
@@ -67,7 +67,8 @@ def write(transport: Transport, writes: Iterable[tuple[Block, int, _wire.Buffer]
             json = b'{"address":"%b","data":"%b"}' % (address, base64.b64encode(view))
         return Element(json, lambda: block.write(view, offset))
 
-    Batch(transport, "write").run(writes, encode)
+    asked = list(writes)
+    Batch(transport, "write", recover=_alone(lambda index: encode(asked[index]).single())).run(asked, encode)
 
 
 def read(transport: Transport, reads: Iterable[tuple[Block, int, int]]) -> list[bytes]:
@@ -77,7 +78,22 @@ def read(transport: Transport, reads: Iterable[tuple[Block, int, int]]) -> list[
         json = b'{"address":"%b","size":%d}' % (address, size) if 0 < size <= MAX_DATA else b""
         return Element(json, lambda: block.read(offset, size), size)
 
-    return Batch(transport, "read", lambda index, result: base64.b64decode(result["data"])).run(reads, encode)
+    def decode(index: int, result: Any) -> bytes:
+        return base64.b64decode(result["data"])
+
+    asked = list(reads)
+    return Batch(transport, "read", decode, _alone(lambda index: encode(asked[index]).single())).run(asked, encode)
+
+
+def _alone(single: Callable[[int], Any]) -> Callable[[int, Error], Any]:
+    """Return a `recover` for a block that overlaps a freed one in its batch. A node refuses the later of the two."""
+
+    def recover(index: int, error: Error) -> Any:
+        if not isinstance(error, NotAllocated):
+            raise error
+        return single(index)
+
+    return recover
 
 
 def _block(block: Block) -> Block:

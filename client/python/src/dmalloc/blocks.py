@@ -33,7 +33,7 @@ class Memory(abc.ABC):
     def _check(self, offset: int, size: int) -> int:
         offset = operator.index(offset)
         if self._freed:
-            raise NotAllocated("cannot use a block that has been freed; allocate a new one")
+            raise NotAllocated("cannot use a block that has been freed; allocate a new one, or look it up again")
         if offset < 0 or size < 0 or offset + size > self.size:
             raise OutOfBounds(f"cannot access {size} bytes at offset {offset}: the block has {self.size} bytes")
         return offset
