@@ -42,7 +42,7 @@ def test_a_restore_stops_an_assignment_of_many_parts(binary, monkeypatch):
     monkeypatch.setattr(_transfer, "_WRITERS", 1)
     with Cluster(binary, nodes=1) as cluster, Proxy(cluster.addresses) as proxy:
         with dmalloc.connect(proxy.address, timeout=PATIENCE, attempt_timeout=30) as heap:
-            heap.put_array("a", np.zeros(1 << 20, np.uint8))
+            heap.put_array("a", np.zeros(1 << 22, np.uint8))
             array, snapshot = heap.get_array("a"), cluster.do("snap")["id"]
             countdown = [True, False]
 
