@@ -301,6 +301,9 @@ func (l *live) http(node int, verb, path, body string) (status int, text string)
 	if err != nil {
 		l.t.Fatal(err)
 	}
+	if token := l.generatedToken(); token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		l.t.Fatalf("%s %s on node %d: %v\n%s", verb, path, node, err, l.err)

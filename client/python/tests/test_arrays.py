@@ -233,7 +233,7 @@ def test_a_late_collector_spares_reused_memory(direct, proxied, proxy, name):
     old, successors = direct.block(*versions(direct, name)), []
 
     def overtake(request):
-        if b'"free"' in request.body and not successors:
+        if request.method == "DELETE" and "/allocations/" in request.target and not successors:
             direct.collect_arrays()
             while old not in successors and len(successors) < 500:
                 successors.append(direct.malloc(old.size))
