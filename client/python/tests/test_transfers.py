@@ -1,8 +1,11 @@
+import time
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 
 import dmalloc
+from dmalloc import _transport
 
 
 def test_reads_return_one_write(direct, rng):
@@ -25,10 +28,23 @@ def test_a_read_is_one_request(proxied, proxy):
     block.free()
 
 
-def test_a_torn_read_says_why(proxied, proxy):
+@pytest.mark.parametrize("last_attempt", ["cut off", "timed out"])
+def test_a_torn_read_says_why(proxied, proxy, monkeypatch, last_attempt):
     block = proxied.malloc(5 << 20)
     cut_off = f"HTTP/1.1 200 OK\r\nContent-Length: {block.size}\r\n\r\nthe first part".encode()
     proxy.intercept = lambda request: cut_off if request.target.startswith("/v1/memory/") else None
-    with pytest.raises(dmalloc.Unavailable, match="bytes change during the read"):
-        proxied.with_timeout(1).block(block.address).read()
+    exchange, attempts = _transport.Transport._exchange, []
+
+    def expire_in_second_attempt(transport, connection, method, target, *arguments):
+        if target.startswith("/v1/memory/"):
+            attempts.append(target)
+        if len(attempts) == 2:
+            patch.setattr(_transport, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 1e6))
+            if last_attempt == "timed out":
+                raise TimeoutError
+        return exchange(transport, connection, method, target, *arguments)
+
+    with monkeypatch.context() as patch, pytest.raises(dmalloc.Unavailable, match="bytes change during the read"):
+        patch.setattr(_transport.Transport, "_exchange", expire_in_second_attempt)
+        block.read()
     block.free()

@@ -280,6 +280,9 @@ class Transport:
                 self.pool.explore(self.attempt_timeout, min(patience, deadline - time.monotonic()), cancel)
             self.pool.failed(node)
             nodes = [only] if only else self.pool.endpoints
+            if node in failures and time.monotonic() >= deadline and isinstance(error.__cause__, TimeoutError):
+                if isinstance(failures[node].__cause__, ProtocolError):  # it says more than the end of the time
+                    error = failures[node]
             if error.status or node not in failures or not failures[node].status:
                 failures[node] = error
             if outage is not None and (error.status or failures.keys() >= set(nodes)):
