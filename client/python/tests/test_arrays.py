@@ -235,12 +235,12 @@ def test_a_late_collector_spares_reused_memory(direct, proxied, proxy, name):
     def overtake(request):
         if request.method == "DELETE" and "/allocations/" in request.target and not successors:
             direct.collect_arrays()
-            while old not in successors and len(successors) < 500:
+            while old.address not in [block.address for block in successors] and len(successors) < 500:
                 successors.append(direct.malloc(old.size))
 
     proxy.intercept = overtake
     proxied.delete_array(name)
-    assert old in successors
+    assert successors[-1].address == old.address
     for block in successors:
         block.free()
 
