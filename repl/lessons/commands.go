@@ -160,8 +160,7 @@ func (p *player) start(word string) (repl.Result, error) {
 	}
 
 	setup := format.Map(p.course.Setup, func(c lesson.Command) string { return c.Line })
-	p.note("note: the lesson has run `" + strings.Join(setup, "; ") + "`; `_` is the new block, " +
-		"in whose last bytes the lesson has written a random tag, to recognize it later")
+	p.note("note: the lesson has run `" + strings.Join(setup, "; ") + "`; `_` is the new block")
 	return p.play()
 }
 
