@@ -28,7 +28,7 @@ func (rc RegisterClient) RegisterAt(ctx context.Context, node message.NodeID, ad
 		return Register{}, err
 	}
 	if registers.IsErased(id, a.Data) {
-		return Register{}, erasedError(id)
+		return Register{}, erasure{erasedError(id)}
 	}
 	return Register{Address: address, Value: a.Data, Tag: a.Tag()}, nil
 }
