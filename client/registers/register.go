@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -170,16 +169,7 @@ func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.Registe
 	// Use a key that is derived from the caller's. The label ties the pinned tag to this register and this value.
 	rc.backend = idempotency.Subkey(rc.backend, "register")
 	label := fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value))
-	tag, err := idempotency.Pin(ctx, rc.backend, label, func() (message.Tag, error) {
-		old, err := Read(ctx, rc, id)
-		switch {
-		case err != nil && message.CodeOf(err) != message.NotWritten:
-			return message.Tag{}, err
-		case old.Tag.TS == math.MaxUint64:
-			return message.Tag{}, message.Errorf(message.Unsupported, "%s has reached the maximum timestamp and cannot be written again; use another register", id)
-		}
-		return message.Tag{TS: old.Tag.TS + 1, Writer: rc.shared.writer, Op: rc.shared.opCounter.Add(1)}, nil
-	})
+	tag, err := idempotency.Pin(ctx, rc.backend, label, func() (message.Tag, error) { return rc.chooseTag(ctx, id) })
 	if err != nil {
 		return message.Tag{}, err
 	}

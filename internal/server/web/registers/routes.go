@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"dmalloc/client"
+	"dmalloc/client/registers"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/internal/server/web/internal/jsonschema"
@@ -295,7 +296,7 @@ func storedRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (r
 	if err == nil {
 		return describeRegister(c, got)
 	}
-	if message.CodeOf(err) == message.NotWritten {
+	if message.CodeOf(err) == message.NotWritten && !registers.IsErased(err) {
 		// If the replicas are unknown, err is still correct, only less helpful.
 		if place, placeErr := h.RegisterPlace(ctx, address); placeErr == nil {
 			err = message.Errorf(message.NotWritten, "%s", explainAbsence(c, place))
