@@ -95,6 +95,37 @@ func TestBrowserPausesOnlyTheReplay(t *testing.T) {
 	b.quiet(false)
 }
 
+// "Write a value" keeps its allocation between clicks, during which another client can free it and get its address.
+func TestBrowserWritesOnlyToItsOwnAllocation(t *testing.T) {
+	l, pages := pageOf(t, "-n", "3", "--companies", "1", "--memory", "64MiB")
+	b := openTab(t)
+	b.open(pages[0])
+	b.clickOn("#show-raft")
+	b.until("the replicas", `document.querySelector(".logs tbody tr") !== null`)
+	write := func(outcome string) {
+		t.Helper()
+		l.must("raft hold 1")
+		b.clickOn("#raft-write")
+		b.until("a pending write", `document.querySelector("#raft-written").textContent.includes("is pending")`)
+		l.must("raft release")
+		b.until(outcome, fmt.Sprintf(`document.querySelector("#raft-written").textContent.includes(%q)`, outcome))
+	}
+
+	write("The write of 1 has succeeded")
+	const address = "0x500000001000"
+	l.must("f " + address)
+	if at := l.must("m 8 as theirs").Address; at != address {
+		t.Fatalf("the next allocation is at %s, want the page's address %s", at, address)
+	}
+	l.must("w theirs 8 precious")
+
+	write("The write of 2 got no confirmation")
+	write("The write of 3 has succeeded") // in a new allocation
+	if got := string(l.must("r theirs 8").Data); got != "precious" {
+		t.Errorf("the other client's block has %q", got)
+	}
+}
+
 // With --learn, Freeze becomes Hold only while the fault switch is on. The hold ends after its duration, or with its page.
 func TestBrowserHoldObeysTheSwitch(t *testing.T) {
 	l, pages := pageOf(t, "--learn", "-n", "3", "--memory", "64MiB")
