@@ -16,7 +16,7 @@ type Data interface {
 	// no data, the error is NotWritten or NotAllocated.
 	Size(ctx context.Context, a message.JobAddress) (size uint64, err error)
 	// ReadAt reads into p from an offset. It returns fewer than len(p) bytes only at the end of the data, with or without io.EOF.
-	// It must not retain p.
+	// The bytes are from one state of the data. It must not retain p.
 	ReadAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) (int, error)
 	// WriteAt replaces a register's value (offset must be 0), or overwrites bytes within a heap block. It may retain p.
 	WriteAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) error
@@ -33,10 +33,8 @@ func (b Bytes) Sum() (n uint64) {
 	return n
 }
 
-const (
-	chunkSize = 256 << 10       // bytes that a built-in reads at a time
-	readSize  = message.MaxData // bytes that a module reads at a time: one linearizable read
-)
+// chunkSize is how many bytes a built-in reads at a time.
+const chunkSize = 256 << 10
 
 // task is a running job. All data access goes through it, and it counts the bytes read.
 type task struct {

@@ -42,6 +42,9 @@
 // index, or -24 for a register that was never written. A buffer outside the module's memory ends the job. If a job fails, the
 // writes that have already returned stay in effect.
 //
+// A read returns one state of its bytes. One of more than 4 MiB fails with Conflict if they keep changing. A write of up to 4 MiB
+// is atomic.
+//
 // A WASI preview 1 program gets the job's name as its only argument, and the JSON arguments on standard input ({} if there are
 // none). It writes its result to standard output. A nonzero exit code is a failure, and the error then includes the program's
 // standard error. The program can also import the functions of dmalloc. In Go:
@@ -75,8 +78,9 @@
 // # Limitations
 //
 // A module's call stack does not count toward its memory limit. The engine lets it grow to about 100 MB on Go's heap before it
-// reports an overflow. Compilation cannot be canceled, and does not count toward a job's time limit. The limits in rewrite.go
-// keep it short, and only one module is compiled at a time. A user who may add modules can still keep a node busy.
+// reports an overflow. Neither does the node's copy of the bytes of one read or write. Compilation cannot be canceled, and does not
+// count toward a job's time limit. The limits in rewrite.go keep it short, and only one module is compiled at a time. A user who
+// may add modules can still keep a node busy.
 //
 // Next: package message, which defines the request and its result, and package dispatch, which serves them.
 package job

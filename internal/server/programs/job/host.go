@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"dmalloc/message"
 
@@ -163,21 +164,12 @@ func (c *callState) readInto(ctx context.Context, mem api.Memory, stack []uint64
 		err = checkOffset(stack[1])
 	}
 
-	// Read in chunks of at most readSize, until the module's buffer is full or the data ends.
-	offset := stack[1]
+	// Only a single call of Data returns one state, so the buffer is as large as the module's.
 	got := 0
-	for err == nil && got < len(to) {
-		remaining := len(to) - got
-		if len(c.buf) < min(readSize, remaining) {
-			c.buf = make([]byte, min(readSize, max(remaining, 4<<10))) // at least 4 KiB, so that small reads can reuse it
-		}
-		chunk := c.buf[:min(len(c.buf), remaining)]
-		var n int
-		n, err = c.readAt(ctx, i, chunk, offset+uint64(got))
-		got += copy(to[got:], chunk[:n])
-		if n < len(chunk) {
-			break
-		}
+	if err == nil && len(to) > 0 {
+		c.buf = slices.Grow(c.buf[:0], len(to))[:len(to)]
+		got, err = c.readAt(ctx, i, c.buf, stack[1])
+		copy(to, c.buf[:got])
 	}
 	if err != nil {
 		stack[0] = c.errorCode32(err)

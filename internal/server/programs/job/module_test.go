@@ -1,6 +1,8 @@
 package job
 
 import (
+	"bytes"
+	"context"
 	"encoding/binary"
 	"testing"
 
@@ -69,5 +71,28 @@ func TestHostFunctions(t *testing.T) {
 				t.Errorf("the data is %q", s.cells)
 			}
 		})
+	}
+}
+
+// changing is a Data whose bytes are different in each read: they are the digit that counts the reads.
+type changing struct {
+	Data
+	reads byte
+}
+
+func (c *changing) ReadAt(_ context.Context, p []byte, _ message.JobAddress, _ uint64) (int, error) {
+	c.reads++
+	return copy(p, bytes.Repeat([]byte{'0' + c.reads}, len(p))), nil
+}
+
+func TestAModuleReadsOneState(t *testing.T) {
+	for _, size := range []int32{message.MaxData + 1, message.MaxAtomic + 1} {
+		read := cat(con32(0), con64(0), con32(0), con32(size), callf(fRead), drop)
+		copyLastByte := cat(con32(1), con32(size-1), []byte{0x2d, 0, 0, 0x3a, 0, 0}) // to address 1, next to the first
+		module := moduleOf(asm{pages: 80, bodies: [][]byte{cat(read, copyLastByte, callResult(0, 2))}}.bytes())
+		result, _, err := newRunner(t, Config{}).Run(t.Context(), request("f", "", heap(0)), module, new(changing))
+		if err != nil || string(result) != "11" {
+			t.Errorf("the first and last of %d bytes are from the reads %s, %v", size, result, err)
+		}
 	}
 }

@@ -119,6 +119,15 @@ func (d *jobData) ReadAt(ctx context.Context, p []byte, a message.JobAddress, of
 func (d *jobData) WriteAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) error {
 	d.touched = true
 	d.sized = false
+	if a.Heap && offset > 0 { // the company checks only the allocation in which the write begins, which may be another (JOB1)
+		size, err := d.Size(ctx, a)
+		if err != nil {
+			return err
+		}
+		if offset >= size {
+			return message.Errorf(message.OutOfBounds, "cannot write at offset %d: the allocation ends after %d bytes", offset, size)
+		}
+	}
 	if err := d.beforeWrite(ctx); err != nil {
 		return err
 	}
