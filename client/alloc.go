@@ -99,6 +99,10 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 	}
 
 	ctx = fenceIfKeyed(ctx, h) // a keyed allocation must fail if the heap is restored meanwhile
+	var label string           // set if this is a keyed allocation that may span companies
+	if h.maySpanKeyed(size) {
+		label = h.allocationLabel()
+	}
 
 	// The inner loop asks each company that seems to have the space. The outer loop starts over with corrected estimates.
 	// Only a definite refusal moves the request to another company. One that may have been applied is retried in the same company.
@@ -133,6 +137,11 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			switch message.CodeOf(err) {
 			case message.OutOfMemory:
 				alarm = cmp.Or(alarm, diskAlarm(size, err))
+				if label != "" && len(tried) == 1 {
+					if err := h.excludeNewCompanies(ctx, label, tried); err != nil {
+						return a, err
+					}
+				}
 				continue
 			case message.Unavailable, message.Timeout:
 				// A keyed request must not move: a retry after the company has a leader again would allocate a second time.
@@ -143,7 +152,10 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			return a, err
 		}
 
-		if h.seqs.Keyed { // a keyed allocation cannot span companies: see keyedTooLarge
+		if label != "" {
+			return h.mallocSpanningKeyed(ctx, label, size, o)
+		}
+		if h.seqs.Keyed {
 			return message.Allocation{}, cmp.Or(alarm, h.keyedTooLarge(size))
 		}
 
@@ -167,8 +179,8 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 	}
 }
 
-// keyedTooLarge returns the error for a keyed allocation that fits in no single company. It cannot be spread: the choice of
-// companies would depend on their current free space, so a retry might not find the allocation again.
+// keyedTooLarge returns the error for a keyed allocation that fits in no single company, and may not span several: see
+// maySpanKeyed.
 func (h *Heap) keyedTooLarge(size uint64) error {
 	var sum uint64
 	for _, c := range h.directory().Companies[1:] {
@@ -185,12 +197,12 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 	for _, s := range all {
 		free += s.Bytes
 	}
-	if free < size { // the key is not the obstacle
+	if free < size || size <= message.PageSize { // the key is not the obstacle
 		return outOfMemoryError(size, all)
 	}
 
 	largest := all[0]
-	return message.Errorf(message.OutOfMemory, "cannot allocate %s: a request with an idempotency key must fit in one company, and the largest free range is about %s, in company %s (nodes %s); request less, or send the request without the key",
+	return message.Errorf(message.OutOfMemory, "cannot allocate %s: during a rolling upgrade, a request with an idempotency key must fit in one company, and the largest free range is about %s, in company %s (nodes %s); request less, or send the request without the key",
 		message.SizeText(size), message.SizeText(largest.Bytes), largest.ID, rpc.NodeList(largest.Nodes))
 }
 
@@ -286,7 +298,13 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 
 	seq, _ := h.seqs.Begin() // this number only identifies the transaction; each message gets its own
 	defer h.seqs.End(seq)
-	txn := message.Txn{Client: h.id, Seq: seq}
+	return h.commitBlocks(ctx, message.Txn{Client: h.id, Seq: seq}, blocks, size, o)
+}
+
+// commitBlocks is the two-phase commit of mallocSpanning.
+func (h *Heap) commitBlocks(
+	ctx context.Context, txn message.Txn, blocks []message.Block, size uint64, o MallocOptions,
+) (a message.Allocation, again bool, err error) {
 	home := blocks[0].Company
 	generationStart := h.generationStart(home)
 
@@ -303,6 +321,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 				h.setFreeSpace(blocks[i].Company, answer.AllocReply().Largest)
 				again = true
 			}
+			again = again || message.CodeOf(err) == message.Aborted // by another repetition of a keyed request
 			h.abort(ctx, txn, home, blocks[1:])
 			return a, again, err
 		}
@@ -329,7 +348,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 
 	var receiptErr error
 	if err != nil {
-		again = again || message.CodeOf(err) == message.Aborted // the heap was restored in the meantime
+		again = again || message.CodeOf(err) == message.Aborted // by a restore, or by another repetition
 		answer = h.abort(ctx, txn, home, blocks[1:])            // nil unless the home has committed after all
 		if answer == nil {
 			return a, again, err

@@ -52,8 +52,8 @@ func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 	return true
 }
 
-// planBlocks divides size over at least two companies, in whole pages.
-func (h *Heap) planBlocks(size uint64) ([]message.Block, error) {
+// divide divides size over as many companies as it needs, in whole pages.
+func (h *Heap) divide(size uint64) ([]message.Block, error) {
 	all := h.spaces()
 	unusable := func(s packing.Space) bool { return s.Leaderless || s.Bytes < message.PageSize }
 	usable := slices.DeleteFunc(slices.Clone(all), unusable)
@@ -61,8 +61,14 @@ func (h *Heap) planBlocks(size uint64) ([]message.Block, error) {
 	if blocks == nil {
 		return nil, outOfMemoryError(size, all)
 	}
-	if len(blocks) < 2 { // the estimates have changed since the caller decided to spread
+	return blocks, nil
+}
+
+// planBlocks is divide for at least two companies.
+func (h *Heap) planBlocks(size uint64) ([]message.Block, error) {
+	blocks, err := h.divide(size)
+	if len(blocks) == 1 { // the estimates have changed since the caller decided to spread
 		return nil, message.Errorf(message.Busy, "the free space of company %s has just changed; try again", blocks[0].Company)
 	}
-	return blocks, nil
+	return blocks, err
 }

@@ -1,12 +1,13 @@
 import contextlib
 import itertools
+import json
 
 import numpy as np
 import pytest
 
 import dmalloc
 from harness import Cluster
-from proxy import refusal
+from proxy import refusal, reply
 
 
 @pytest.fixture
@@ -72,21 +73,22 @@ def test_growing_fails_cleanly_and_the_rest_works(heap, direct):
 
 def test_allocations_that_span_companies(proxied, proxy):
     heap, model = proxied, np.arange(900_000)
+    proxy.lose_first_replies()
     block = heap.malloc(model.nbytes)
     block.write(model)
     assert block.load(model.nbytes - 8) == model[-1]
     block.free()
-    proxy.lose = lambda request: request.target.startswith("/v1/malloc") and not request.key
+    assert proxy.lost[0].target.startswith("/v1/malloc")
     heap.put_array("m", model)
-    assert proxy.lost
     pytest.raises(dmalloc.OutOfMemory, heap.put_array, "m", -model)
     for index in (np.s_[1:], np.s_[::-100]):
         heap.get_array("m")[index] = model[index] = model[index] * 3
     assert np.array_equal(heap.read_array("m"), model)
+    assert np.array_equal(heap.read_array("m", np.s_[::1000]), model[::1000])
     heap.delete_array("m")
     assert not list(heap.blocks())
-    pytest.raises(dmalloc.OutcomeUnknown, heap.malloc, model.nbytes)
-    assert len(list(heap.blocks())) == 1
+    block = heap.create_block("b", model.nbytes)
+    assert block.created and list(heap.blocks()) == [block]
 
 
 def test_arrays_can_use_all_companies(direct):
@@ -96,17 +98,40 @@ def test_arrays_can_use_all_companies(direct):
     assert count * (64 << 10) > 10 << 20
 
 
-def test_spanning_element_of_a_batch_is_not_repeated(proxied, proxy):
-    proxy.lose = lambda request: request.target.startswith("/v1/malloc")
+def test_spanning_element_of_a_batch_is_allocated_once(proxied, proxy):
+    proxy.lose_first_replies()
     with pytest.raises(dmalloc.BatchError) as caught:
-        proxied.malloc_batch([100_000] * 200)
-    unknown = [error for error in caught.value.errors.values() if isinstance(error, dmalloc.OutcomeUnknown)]
-    known = [block for block in caught.value.results if block is not None]
-    assert unknown and len(list(proxied.blocks())) == len(known) + len(unknown)
+        proxied.malloc_batch([7 << 20, 12 << 20])
+    assert {type(error) for error in caught.value.errors.values()} == {dmalloc.OutOfMemory}
+    assert len(caught.value.errors) == 1 and set(proxied.blocks()) == set(caught.value.results) - {None}
+
+
+def refuse_keys(request):
+    """Refuse every allocation with a key, as a cluster refuses a large one during a rolling upgrade."""
+    error = {"error": {"code": "out_of_memory", "message": "a request with an idempotency key must fit in one company"}}
+    if request.target.startswith("/v1/batch/malloc"):
+        return reply(200, json.dumps({"results": [error] * request.body.count(b'"size"')}))
+    return reply(507, json.dumps(error)) if request.target.startswith("/v1/malloc") and request.key else None
+
+
+def test_an_allocation_without_a_key_is_not_repeated(proxied, proxy):
+    size = 7 << 20
+    proxy.intercept, proxy.lose = refuse_keys, lambda request: request.target.startswith("/v1/malloc")
+    proxied.put_array("m", np.zeros(size, "u1"))
+    assert proxy.lost
+    proxied.delete_array("m")
+    assert not list(proxied.blocks())
+    pytest.raises(dmalloc.OutcomeUnknown, proxied.malloc, size)
+    (block,) = proxied.blocks()
+    block.free()
+    with pytest.raises(dmalloc.BatchError) as caught:
+        proxied.malloc_batch([size])
+    assert isinstance(caught.value.errors[0], dmalloc.OutcomeUnknown) and len(list(proxied.blocks())) == 1
 
 
 def test_batch_asks_for_the_free_space_once_even_if_that_fails(proxied, proxy):
-    proxy.intercept = lambda request: refusal(403, "forbidden") if request.target.startswith("/v1/companies") else None
+    forbidden = refusal(403, "forbidden")
+    proxy.intercept = lambda request: forbidden if request.target.startswith("/v1/companies") else refuse_keys(request)
     with pytest.raises(dmalloc.BatchError) as caught:
         proxied.malloc_batch([100_000] * 200)
     assert {type(error) for error in caught.value.errors.values()} == {dmalloc.OutOfMemory}

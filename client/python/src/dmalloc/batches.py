@@ -35,7 +35,7 @@ def allocate(transport: Transport, sizes: Iterable[int]) -> list[Block]:
     def recover(index: int, error: Error) -> Block:
         if not isinstance(error, OutOfMemory):
             raise error
-        if asked[index] not in spanning_sizes():
+        if not blocks.refuses_key(error) or asked[index] not in spanning_sizes():
             raise blocks.full(error, asked[index])
         spanning_sizes.cache_clear()
         return blocks.allocate_spanning(transport, {"size": asked[index]})

@@ -190,13 +190,13 @@ def allocate(transport: Transport, size: int, name: str | None = None, acks: str
     try:
         return from_json(transport, transport.json("POST", "/v1/malloc", body))
     except OutOfMemory as error:
-        if size not in spanning_sizes(transport):
+        if not refuses_key(error) or size not in spanning_sizes(transport):
             raise full(error, size) from None
     return allocate_spanning(transport, body)
 
 
 def create(transport: Transport, name: str, size: int, acks: str | None) -> Block:
-    """Like PUT /v1/allocations/NAME, whose idempotency key rules out a large block."""
+    """Like PUT /v1/allocations/NAME, which rules out a large block during a rolling upgrade."""
     no_space, deadline = None, time.monotonic() + transport.timeout
     for races in itertools.count():
         with suppress(NotAllocated, AlreadyFree):
@@ -222,9 +222,14 @@ def create(transport: Transport, name: str, size: int, acks: str | None) -> Bloc
     return from_json(transport, found)
 
 
+def refuses_key(error: OutOfMemory) -> bool:
+    """Report whether the allocation may span companies without an idempotency key, as during a rolling upgrade."""
+    return "idempotency key" in error.message
+
+
 def full(error: OutOfMemory, size: int) -> OutOfMemory:
     """Return the error for a size that cannot span companies either, although the node may have suggested that."""
-    if "idempotency key" in error.message:
+    if refuses_key(error):
         error.message = f"cannot allocate {size} bytes: the heap is full; free some blocks, or add a node"
         error.args = (error.message,)
     return error
@@ -238,7 +243,7 @@ def spanning_sizes(transport: Transport) -> range:
 
 
 def allocate_spanning(transport: Transport, body: dict[str, Any]) -> Block:
-    # An allocation that spans companies cannot have an idempotency key.
+    # Before data format 10, an allocation that spans companies cannot have an idempotency key.
     return from_json(transport, transport.json("POST", "/v1/malloc", body, repeat=Repeat.NEVER))
 
 
