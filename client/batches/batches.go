@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 
 	"dmalloc/block"
 	"dmalloc/client/internal/batch"
@@ -270,11 +271,18 @@ func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
 
 // ReadBatch fills the data of each range with the bytes at its address. The reads need not see the same instant.
 func (bc BatchClient) ReadBatch(ctx context.Context, reads []Range) error {
+	_, err := Read(ctx, bc, reads)
+	return err
+}
+
+// Read is ReadBatch that also counts its batched requests and single reads. It is for package client.
+func Read(ctx context.Context, bc BatchClient, reads []Range) (requests int, _ error) {
 	b, err := begin(ctx, bc.backend, len(reads), func(i int) message.Addr { return reads[i].Address })
 	if err != nil {
-		return err
+		return 0, err
 	}
 
+	var sent atomic.Int64
 	p := plan{
 		Kind:   message.READ,
 		Errors: make([]error, len(reads)),
@@ -282,15 +290,21 @@ func (bc BatchClient) ReadBatch(ctx context.Context, reads []Range) error {
 			x.Size = uint64(len(reads[i].Data))
 			return place(ctx, b, reads[i], x)
 		},
+		Do: func(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
+			sent.Add(1)
+			return b.Do(ctx, company, m)
+		},
 		Gathered: func(i int, g *message.Gathered) bool { // false makes it a single read
 			n := copy(reads[i].Data, g.Data)
 			return n == len(reads[i].Data)
 		},
 		Single: func(ctx context.Context, b Backend, i int) error {
+			sent.Add(1)
 			return b.ReadAt(ctx, reads[i].Data, reads[i].Address)
 		},
 	}
-	return p.Run(ctx, b, nil) // reads do not conflict, so they need no rounds
+	err = p.Run(ctx, b, nil) // reads do not conflict, so they need no rounds
+	return int(sent.Load()), err
 }
 
 // begin starts a batch of n addresses. It refreshes the directory once if any is in a company that the client does not know.

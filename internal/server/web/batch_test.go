@@ -49,7 +49,7 @@ func (h *stubHeap) WriteBatch(ctx context.Context, writes []client.Range) error 
 	})
 }
 
-func (h *stubHeap) ReadBatch(ctx context.Context, reads []client.Range) error {
+func (h *stubHeap) ReadBatchTogether(ctx context.Context, reads []client.Range) error {
 	return eachElement(len(reads), func(i int) error { return h.ReadAt(ctx, reads[i].Data, reads[i].Address) })
 }
 

@@ -14,7 +14,7 @@ type Heap interface {
 	MallocHandles(ctx context.Context, sizes []uint64) ([]message.Handle, error)
 	FreeBatch(ctx context.Context, addresses []message.Addr) error
 	WriteBatch(ctx context.Context, writes []client.Range) error
-	ReadBatch(ctx context.Context, reads []client.Range) error
+	ReadBatchTogether(ctx context.Context, reads []client.Range) error
 	TablePutBatch(ctx context.Context, table string, puts []client.Put) ([]client.TableRow, error)
 	// TableGetBatchUpTo fails with tables.ErrBatchTooLarge if the values total more than limit bytes.
 	TableGetBatchUpTo(ctx context.Context, table string, keys []string, limit int) ([]client.TableRow, error)

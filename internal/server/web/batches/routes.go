@@ -149,7 +149,7 @@ func batchRoutes() []web.Route {
 		{
 			Path:    "/v1/batch/read",
 			Name:    "readBatch",
-			About:   "read many ranges of memory",
+			About:   "read many ranges of memory. If all are given by the same name or handle, they are from one state",
 			Role:    message.ReadOnly,
 			Unkeyed: web.ChangesNothing,
 			Body: []input.Field{
@@ -163,6 +163,7 @@ func batchRoutes() []web.Route {
 				},
 			},
 			Response: batchResponse[readElement]{},
+			Codes:    []message.Code{message.Conflict, message.NotAllocated},
 			Handler:  web.HandleRaw(readBatch),
 		},
 		{
@@ -329,7 +330,7 @@ func readBatch(c *web.Call) error {
 		reads[i] = client.Range{Address: r.address, Data: buffer[:r.size:r.size]}
 		buffer = buffer[r.size:]
 	}
-	err = b.heap.ReadBatch(ctx, reads)
+	err = b.heap.ReadBatchTogether(ctx, reads)
 	return b.respond(err, encoded, func(out []byte, i int) []byte {
 		out = append(out, `"data":"`...)
 		out = base64.StdEncoding.AppendEncode(out, reads[i].Data)
