@@ -1,4 +1,8 @@
+import base64
 import io
+import itertools
+import json
+import pickle
 import re
 import sys
 import threading
@@ -10,8 +14,9 @@ import pytest
 import dmalloc
 import dmalloc.arrays
 from dmalloc._array_store import _prefix
+from dmalloc._selection import Selection
 from harness import ROOT, run
-from proxy import refusal
+from proxy import refusal, reply
 
 SAMPLES = [
     np.arange(24, dtype=">i2").reshape(2, 3, 4),
@@ -28,7 +33,8 @@ SAMPLES = [
 
 
 def same(got, want):
-    return (type(got), got.shape, got.dtype) == (type(want), want.shape, want.dtype) and np.array_equal(got, want)
+    kind = np.ndarray if type(got) is Selection else type(got)
+    return (kind, got.shape, got.dtype) == (type(want), want.shape, want.dtype) and np.array_equal(got, want)
 
 
 def versions(heap, name):
@@ -85,8 +91,83 @@ def test_only_the_selected_rows_are_read(proxied, proxy, name):
     for index, rows in [(999, 1), (np.s_[10:20, 5], 10), (np.s_[::-100], 10), ([7, 900, 7], 2)]:
         proxy.requests.clear()
         array[index]
-        reads = set(re.findall(r"memory/(\w+)\S*size=(\d+)", " ".join(request.target for request in proxy.requests)))
+        sent = " ".join(request.target + request.body.decode() for request in proxy.requests)
+        reads = set(re.findall(r'(?:memory/|\+)(\w+)\S*?size(?:=|":)(\d+)', sent))
         assert sum(int(size) for _, size in reads) == rows * 8000
+
+
+def test_a_write_to_a_result_is_refused(direct, name):
+    model = np.arange(24).reshape(2, 3, 4)
+    direct.put_array(name, model)
+    array = direct.get_array(name)
+    for index in (0, np.s_[:], np.s_[::-1], ..., [1, 0], (0, 1), None):
+        pytest.raises(dmalloc.InvalidArgument, array[index].__setitem__, 0, 5).match(r"array\[i, j\]")
+        pytest.raises(ValueError, array[index].fill, 5)
+        pytest.raises(ValueError, np.add, 1, 1, out=array[index])
+    with pytest.raises(dmalloc.InvalidArgument):
+        array[0][1] += 1
+    with pytest.raises(ValueError):
+        for row in array:
+            row += 1
+    array[0] += 1
+    array[:, 1] //= 2
+    model[0] += 1
+    model[:, 1] //= 2
+    assert same(array.read(), model)
+
+    direct.put_array(name, np.zeros(2, [("a", "i4")]))
+    pytest.raises(ValueError, direct.get_array(name)[0].__setitem__, "a", 5)
+
+
+def test_what_is_computed_from_a_result_is_ordinary(direct, name):
+    model = np.arange(6).reshape(2, 3)
+    direct.put_array(name, model)
+    array = direct.get_array(name)
+    row = array[1]
+    for local in (row.copy(), row + 0, np.array(row), pickle.loads(pickle.dumps(row, 5)), direct.read_array(name, 1)):
+        assert type(local) is np.ndarray and local.flags.writeable and same(local, model[1])
+    assert array.read().flags.writeable and same(row.sum(), model[1].sum()) and repr(row) == repr(model[1])
+    converted = alias = row.astype(float)
+    converted += 1
+    assert same(alias, model[1] + 1.0)
+
+
+@pytest.mark.parametrize("shape", [(30, 1000), (30, 40_000)])
+def test_separate_rows_are_from_one_state(direct, name, shape):
+    direct.put_array(name, np.zeros(shape))
+    array, done = direct.get_array(name), threading.Event()
+
+    def write():
+        for value in itertools.takewhile(lambda _: not done.is_set(), itertools.count(1)):
+            array[:, 7] = value
+
+    with ThreadPoolExecutor(1) as pool:
+        writer, states = pool.submit(write), set()
+        try:
+            while len(states) < 30 and not writer.done():
+                for index in (np.s_[::3, 7], ([29, 0, 11], 7)):
+                    (state,) = set(array[index])
+                    states.add(state)
+        finally:
+            done.set()
+    writer.result()
+    direct.delete_array(name)
+
+
+def test_more_separate_rows_than_a_batch_takes(direct, name):
+    model = np.arange(12 * 100_000).reshape(12, -1)
+    direct.put_array(name, model)
+    assert same(direct.get_array(name)[::2], model[::2])
+    direct.delete_array(name)
+
+
+def test_a_failed_row_repeats_the_whole_read(proxied, proxy, name):
+    model = np.arange(3000).reshape(3, -1)
+    proxied.put_array(name, model)
+    other_state = base64.b64encode(bytes(8000)).decode()
+    replies = [reply(200, json.dumps({"results": [{"data": other_state}, {"error": {"code": "busy", "message": ""}}]}))]
+    proxy.intercept = lambda request: replies.pop() if replies and "/batch/read" in request.target else None
+    assert same(proxied.get_array(name)[::2], model[::2]) and not replies
 
 
 def test_ten_times_the_usual_size(heap, name):
@@ -196,13 +277,14 @@ def test_a_failed_assignment_says_whether_it_may_be_partial(proxied, proxy, name
 
 
 def test_a_stale_handle_never_returns_other_data(direct, name):
-    direct.put_array(name, [0])
+    direct.put_array(name, np.zeros((3, 1000)))
     old = direct.get_array(name)
     for value in range(3):  # its address is freed, and then reused
-        direct.put_array(name, [value])
+        direct.put_array(name, np.full((3, 1000), value))
+        pytest.raises(dmalloc.ArrayReplaced, old.__getitem__, [0, 2])
         pytest.raises(dmalloc.ArrayReplaced, old.read)
         pytest.raises(dmalloc.ArrayReplaced, old.__setitem__, 0, 99)
-        assert direct.read_array(name) == [value]
+        assert (direct.read_array(name) == value).all()
 
 
 def test_concurrent_writers_readers_and_collectors(direct, name):

@@ -18,13 +18,13 @@ import hashlib
 import logging
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from . import _transfer, _wire, blocks, errors, tables
 from ._interrupts import Flag, pass_interrupt, suppress
 from ._schema import Schema
-from ._transport import Transport
+from ._transport import Repeat, Response, Transport
 from .locks import Lock
 
 _log = logging.getLogger("dmalloc")
@@ -33,6 +33,7 @@ _CATALOG = "dmalloc-arrays"
 _SCHEMA = Schema("text", {"allocation": "text", "address": "int", "offset": "int", "nbytes": "int"})
 _ALLOCATION = re.compile("ndarray-[0-9a-f]{16}-[0-9a-f]{32}")
 _UPLOAD_TTL = 60.0
+_BATCH_RANGES, _BATCH_BYTES = 10_000, 4 << 20  # the limits of one batch of reads
 
 
 class Version(NamedTuple):
@@ -44,6 +45,24 @@ class Version(NamedTuple):
     def is_allocated(self) -> dict[str, str]:
         """Return the condition of a transaction that the address still belongs to this version."""
         return {"address": hex(self.address + self.offset + self.nbytes), "value": self.allocation}
+
+    def read(self, transport: Transport, ranges: Sequence[tuple[int, memoryview]]) -> None:
+        """Fill each view from its address. All are from one state, unless there are too many for a batch."""
+        if not (1 < len(ranges) <= _BATCH_RANGES and 0 < sum(len(view) for _, view in ranges) <= _BATCH_BYTES):
+            return _transfer.read(transport, ranges)
+
+        def check(response: Response) -> None:
+            """Have the whole request repeated after a temporary failure, because its parts would be other states."""
+            for (_, view), result in zip(ranges, response.json()["results"], strict=True):
+                if "error" in result:
+                    raise errors.from_json(result["error"], response.status)
+                view[:] = base64.b64decode(result["data"])
+
+        transport.refuse_in_transaction("reading memory")
+        name = self.allocation.encode()  # a batch returns one state only through a name or a handle
+        reads = (b'{"address":"%b+%d","size":%d}' % (name, at - self.address, len(view)) for at, view in ranges)
+        body = b'{"reads":[%b]}' % b",".join(reads)
+        transport.request("POST", "/v1/batch/read", body, repeat=Repeat.SAFE, check=check)
 
     def update(self, transport: Transport, writes: Iterable[tuple[int, memoryview]], cancel: Flag | None) -> None:
         """Write at offsets from the first element, atomically, unless the version has been freed."""
@@ -112,7 +131,7 @@ class ArrayStore:
                 self._clean_up(name)
 
     def _allocate(self, allocation: str, size: int) -> blocks.Block:
-        # An allocation that spans companies has no idempotency key, but its unique name serves as one.
+        # If the allocation needs `blocks.allocate_spanning`, its unique name serves as the idempotency key.
         with contextlib.suppress(errors.OutcomeUnknown):
             return blocks.allocate(self.transport, size, allocation)
         with contextlib.suppress(errors.NotAllocated):

@@ -13,7 +13,7 @@ try:
 except ImportError as cause:
     raise ImportError("dmalloc's arrays require NumPy, which cannot be imported; run `pip install numpy`") from cause
 
-from . import _mapped, _npy, _slices, _transfer, _wire
+from . import _mapped, _npy, _selection, _slices, _transfer, _wire
 from ._array_store import ArrayStore
 from ._interrupts import Flag
 from .errors import Conflict, Error, InvalidArgument, NotAllocated, OutOfBounds
@@ -24,7 +24,8 @@ _BATCH = 8 << 20  # bytes that iteration reads at once
 class Array:
     """One version of a stored array. Indexing works as in NumPy, and reads only the rows that the first index selects.
 
-    Results are local copies. Once the array has been replaced or deleted, reads and assignments raise ArrayReplaced.
+    Results are read-only copies, whereas `read` returns a writable one. Once the array has been replaced or deleted,
+    reads and assignments raise ArrayReplaced.
     """
 
     def __init__(self, store: ArrayStore, name: str) -> None:
@@ -45,8 +46,8 @@ class Array:
 
     def _read(self, ranges: Iterable[tuple[int, memoryview]]) -> None:
         try:
-            _transfer.read(self._store.transport, ranges)
-        except (NotAllocated, OutOfBounds):
+            self._version.read(self._store.transport, list(ranges))
+        except (InvalidArgument, NotAllocated, OutOfBounds):  # the first is for a name that no longer exists
             self._store.check(self.name, self._version)
             raise
         self._store.check(self.name, self._version)
@@ -73,7 +74,7 @@ class Array:
         return out
 
     def _gather(self, rows: NDArray[Any]) -> NDArray[Any]:
-        """Read distinct rows in ascending order. Rows less than a page apart share a request."""
+        """Read distinct rows in ascending order. Rows less than a page apart are read as one range."""
         if not rows.size:
             return self._rows(0, [])
         breaks = np.flatnonzero((np.diff(rows) - 1) * self._row_bytes >= 4096) + 1
@@ -87,6 +88,9 @@ class Array:
         return selected
 
     def __getitem__(self, index: Any) -> Any:
+        return _selection.read_only(self._select(index))
+
+    def _select(self, index: Any) -> Any:
         first, *rest = (index or (...,)) if isinstance(index, tuple) else (index,)
         if not self.ndim or first is None or first is ...:
             return self.read()[index]
@@ -148,7 +152,7 @@ class Array:
     def __iter__(self) -> Iterator[Any]:
         step = max(_BATCH // max(self._row_bytes, 1), 1)
         for start in range(0, len(self), step):
-            yield from self[start : start + step]
+            yield from np.asarray(self[start : start + step])  # as plain arrays, the rows also refuse `row += 1`
 
     def __array__(self, dtype: DTypeLike | None = None, copy: bool | None = None) -> NDArray[Any]:
         if copy is False:

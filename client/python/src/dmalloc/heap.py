@@ -315,10 +315,10 @@ class Heap:
         return until_no_conflict(self._transport, lambda: Array(self._arrays, name))
 
     def read_array(self, name: str, index: Any = ...) -> Any:
-        """Return `get_array(name)[index]`, starting again if the array is replaced during the read."""
+        """Return a writable `get_array(name)[index]`, starting again if the array is replaced during the read."""
 
         def attempt() -> Any:
-            return self.get_array(name)[index]
+            return self.get_array(name)._select(index)
 
         return until_no_conflict(self._transport, attempt)
 
