@@ -21,7 +21,7 @@ import (
 // addNameChecks gives m the checks for the addresses that it accesses. A transaction has its own: see Tx.nameChecks.
 func addNameChecks(lookups *byname.Lookups, m *message.Message) {
 	switch m.Op {
-	case message.READ, message.WRITE, message.CAS, message.ADD, message.DUMP, message.LEASE, message.MAP:
+	case message.READ, message.WRITE, message.CAS, message.ADD, message.DUMP, message.LEASE, message.RELEASE, message.MAP:
 		m.NameChecks = checksOfAddress(lookups, m)
 	case message.BATCH, message.GATHER:
 		m.NameChecks = checksOfElements(lookups, m)

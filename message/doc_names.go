@@ -32,6 +32,7 @@
 //   - The reply to a TAGS about a single live tag has the allocation's size in size, and in txn its transaction if it spans
 //     companies. The client adds the check to each request for those addresses that it sends to the allocation's home company.
 //   - READ, WRITE, CAS, ADD, DUMP, LEASE, MAP, BATCH, GATHER, CHANGE, PREPARE and LOOK accept checks.
+//   - Before it serves a client's RELEASE, a lease holder has the company confirm its checks. Older nodes ignore them.
 //   - A lease holder uses its cache for such a request only if the lease's token is at most seen. The lease is then older than the
 //     lookup, and freeing the allocation would have ended it.
 //   - A request with PartOf goes to a company that does not know the name, so it has no check. Instead, its txn must be the one

@@ -59,6 +59,9 @@ func wantStale(t *testing.T, h *client.Heap, stale message.Handle, successor mes
 			t.Errorf("%s through a stale handle: got %v, want not_allocated", name, err)
 		}
 	}
+	if _, err := h.Release(ctx, last); message.CodeOf(err) != message.NotAllocated {
+		t.Errorf("release through a stale handle: got %v, want not_allocated", err)
+	}
 	if err := h.Free(ctx, stale.Address); message.CodeOf(err) != message.AlreadyFree {
 		t.Errorf("free through a stale handle: got %v, want already_free", err)
 	}
@@ -113,6 +116,26 @@ func TestHandleUnderALease(t *testing.T) {
 		}
 		wantStale(t, h, stale.Handle, x)
 	})
+}
+
+func TestHandleReleasesOnlyItsLease(t *testing.T) {
+	for kind, size := range map[string]uint64{"plain": 64, "spanning": 3 << 19} {
+		testcluster.Subtest(t, kind, func(t *testing.T) {
+			c := testcluster.New(t, 1, testcluster.Companies(2), func(s *message.Settings) { s.Memory = 2 << 20 })
+			h, ctx := c.Dial(0).Heap, t.Context()
+			stale := ok(h.Malloc(ctx, size))(t)
+			check(t, h.Free(ctx, stale.Address))
+			x := ok(h.Malloc(ctx, size))(t)
+			last := stale.Address + message.Addr(size-1)
+			lease := ok(h.Lease(ctx, last, "w", 30*time.Second))(t)
+
+			_, err := h.Release(ok(client.WithHandles(ctx, stale.Handle))(t), last)
+			wantCode(t, "a release through the stale handle", err, message.NotAllocated)
+			if got := ok(h.Release(ok(client.WithHandles(ctx, x.Handle))(t), last))(t); got.Token != lease.Token {
+				t.Errorf("the valid handle has released %+v, want %+v", got, lease)
+			}
+		})
+	}
 }
 
 func TestHandlesOfPreallocatedBlocks(t *testing.T) {

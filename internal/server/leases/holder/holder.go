@@ -387,6 +387,10 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 		// The lookup is inside runRequest so that a duplicate of a running RELEASE shares its response. A lookup of its own
 		// would no longer find the lease.
 		l, ok := h.cache.At(m.Address, h.clock.Now())
+		// If the checks hold after l was found, l is not the lease of a later allocation.
+		if refusal := h.refuseStale(ctx, m); refusal != nil {
+			return refusal
+		}
 		if !ok {
 			// There is nothing to release. List the leases that the node does hold, and report the page's lost writes, in case
 			// its lease has ended by itself.

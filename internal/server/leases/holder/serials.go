@@ -66,11 +66,27 @@ func (h *Holder) confirmSerials(ctx context.Context, m *message.Message, token u
 		return
 	}
 
-	q := message.New(message.DUMP)
-	q.Address = m.Address
-	q.NameChecks = m.NameChecks
-	if a, err := h.forward(ctx, m.Company, q); err == nil && a.Status == message.Done {
+	if h.refuseStale(ctx, m) == nil {
 		h.serials.remember(m.NameChecks, token)
 		h.serials.recall(m)
 	}
+}
+
+// refuseStale asks the company whether the name checks of m hold. It returns nil if they do, and otherwise the response to m.
+func (h *Holder) refuseStale(ctx context.Context, m *message.Message) *message.Message {
+	if len(m.NameChecks) == 0 {
+		return nil
+	}
+
+	q := message.New(message.DUMP)
+	q.Address = m.Address
+	q.NameChecks = m.NameChecks
+	a, err := h.forward(ctx, m.Company, q)
+	switch {
+	case err != nil:
+		return h.unknownOutcome(m, err)
+	case a.Status != message.Done:
+		return relayResponse(m, a)
+	}
+	return nil
 }

@@ -90,7 +90,7 @@ func leaseRoutes() []web.Route {
 			Role:    message.ReadWrite,
 			Unkeyed: nodeLeases,
 			Status:  http.StatusOK,
-			Codes:   []message.Code{message.Fenced},
+			Codes:   []message.Code{message.NotAllocated, message.Fenced},
 			Handler: web.Handle(decodeRelease, releaseLease),
 		},
 		{
