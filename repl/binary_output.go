@@ -95,6 +95,9 @@ func (c *Console) reserve() {
 func (c *Console) binary() (io.Writer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.written && c.reserved {
+		return nil, message.Errorf(message.InvalidArgument, "cannot write a second file to standard output, because it would corrupt the first; name a file for one of them")
+	}
 	if c.written {
 		return nil, message.Errorf(message.InvalidArgument, "cannot write the file to standard output: an earlier command already wrote there, which would corrupt it; name a file, or pass the commands with -c, as in dmalloc shell -c 'snap; snap save last -'")
 	}

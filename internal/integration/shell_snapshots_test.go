@@ -124,7 +124,7 @@ func TestShellPipedSnapshotIsAlone(t *testing.T) {
 			t.Errorf("after other output: status %d, printed %q: %s", status, out, said)
 		}
 		status, out, said = l.run(repl.Options{}, "snap save last -; snap ls; snap save last -")
-		if status != repl.ExitFailed || !strings.Contains(said, "earlier command") {
+		if status != repl.ExitFailed || !strings.Contains(said, "a second file") {
 			t.Errorf("a second snapshot: status %d: %s", status, said)
 		}
 		shellCheckSnapshotFile(t, out)

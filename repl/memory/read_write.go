@@ -266,6 +266,13 @@ func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(c.Args) > 1 && !c.Args[1].IsNumber() {
 		return readFile(s, c, a)
 	}
+	if len(c.Args) > 2 && !c.Args[2].IsNumber() {
+		file := c.Args[2].Text
+		if c.Args[2].Quoted {
+			file = repl.QuoteWord(file)
+		}
+		return repl.Result{}, c.Usage("the file comes before the size; write `%s %s` after the address", repl.Escape(file), c.Args[1].Text)
+	}
 	if len(c.Args) > 2 {
 		return repl.Result{}, c.Usage("unexpected argument after the size %s; write ./%s if it is a file name", message.Quote(c.Args[1].Text), c.Args[1].Text)
 	}
