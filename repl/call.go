@@ -121,6 +121,7 @@ func (s *Shell) capturingCopy(con *Console) *Shell {
 	inner.Output = "table"
 	inner.failed = false
 	inner.firstFailure = ""
+	inner.unsaved = ""
 	inner.Tracing = false
 	inner.terminalSettings = defaultTerminalSettings()
 	inner.aliases = nil // the program wrote the line, so the user's aliases must not change its meaning

@@ -91,7 +91,9 @@
 //	REPL10 After Ctrl-C or a declined question, nothing runs that the user entered before (question.go). Type-ahead never
 //	    answers a question.
 //	REPL11 After a failure, a script runs no command that would ask at a terminal, unless it says --yes. It changes no data while
-//	    it lacks a lock or a transaction that it has asked for (failures.go).
+//	    it lacks a lock or a transaction that it has asked for, nor without --yes after it has failed to write a file (failures.go).
+//	REPL12 While the shell has a lock, a change outside a transaction starts only after the cluster has confirmed the lock, and is
+//	    stopped if the lock is lost (guard.go).
 //
 // # Goroutines
 //

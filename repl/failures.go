@@ -45,6 +45,8 @@ func (s *Shell) reportFailed(c *Command) {
 	}
 	if c.Verb == nil {
 		c = meantGuard(c.name)
+	} else {
+		s.noteUnsaved(c.withoutOn())
 	}
 	for _, f := range features {
 		if c != nil && f.Failed != nil {
@@ -83,12 +85,45 @@ func (s *Shell) changesBarred() error {
 	return nil
 }
 
-// refuseBarredChange refuses cmd if it changes data, and a script may not. `commit` is exempt, because it must end the transaction:
-// it aborts one in which a change was refused.
+// changesData reports whether a command is a change that the shell may have to refuse. `commit` is exempt, because it must end the
+// transaction: it aborts one in which a change was refused. Receipts ignore `snap rm`, but a snapshot may be the only copy of data.
+func (c *Command) changesData() bool {
+	if c.effect() == NoChange {
+		return c.Verb.Name == "snap" && c.FullName() == "snap rm"
+	}
+	return c.Verb.Name != "commit"
+}
+
+// refuseBarredChange refuses cmd if it changes data, and a script may not.
 func (s *Shell) refuseBarredChange(cmd Command) error {
 	reason := s.changesBarred()
-	if reason == nil || cmd.effect() == NoChange || cmd.Verb.Name == "commit" {
+	if reason == nil || !cmd.changesData() {
 		return nil
 	}
+	return notRun(cmd, reason)
+}
+
+func notRun(cmd Command, reason error) error {
 	return message.Errorf(message.Aborted, "`%s` was not run, because %v", cmd.FullName(), reason)
+}
+
+// noteUnsaved records a failed command that should have written a FILE. It also recognizes a misspelled subcommand.
+func (s *Shell) noteUnsaved(c Command) {
+	if len(c.Args) > 0 && len(c.candidates()) == 0 {
+		c.Args = slices.Concat([]Word{{Text: c.nearestSubcommand()}}, c.Args[1:])
+	}
+	if s.unsaved == "" && c.meantToWriteFile() {
+		s.unsaved = c.FullName()
+	}
+}
+
+// lacksFile reports whether a script has failed to write a file, and has not consented to go on without it.
+func (s *Shell) lacksFile() bool { return s.unsaved != "" && !s.Yes }
+
+// refuseUnsavedChange refuses a change after a script has failed to write a file, which may have been the copy of what it changes.
+func (s *Shell) refuseUnsavedChange(cmd Command) error {
+	if !s.lacksFile() || !cmd.changesData() {
+		return nil
+	}
+	return s.Confirm(&Call{Command: cmd}, "`"+s.unsaved+"` has not written its file, so this change could destroy the only copy.")
 }

@@ -33,6 +33,9 @@ type Feature struct {
 	Failed func(*Shell, *Command)
 	// BarsChanges returns the reason why a script may not change data now, or nil if it may.
 	BarsChanges func(*Shell) error
+	// Guard is called before a change outside a transaction. It returns the reason why the change may not start, or the contexts
+	// that must last for as long as it runs.
+	Guard func(context.Context, *Shell) ([]context.Context, error)
 	// HeldChange runs in place of Verb.Run while `raft hold` has suspended a company. A change to that company cannot finish until
 	// the user delivers its messages, so it must not block the shell.
 	HeldChange func(*Shell, *Call) (Result, error)

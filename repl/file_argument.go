@@ -47,6 +47,25 @@ func (c *Command) writesFiles() bool {
 	return use&FileStdout != 0 || use&(FileSafe|FileStdin) == 0
 }
 
+// meantToWriteFile reports whether a command, whose arguments may be invalid, should have written a FILE. That is so if it requires
+// one, or has a word other than a size in or after the place of one.
+func (c *Command) meantToWriteFile() bool {
+	forms := c.candidates()
+	if len(forms) == 0 || !c.writesFiles() {
+		return false
+	}
+
+	required := true
+	for _, f := range forms {
+		i := slices.IndexFunc(f.words, func(t token) bool { return t.text == "FILE" })
+		if i >= 0 && i < len(c.Args) && slices.ContainsFunc(c.Args[i:], func(w Word) bool { return !w.IsNumber() }) {
+			return true
+		}
+		required = required && i >= 0 && !f.words[i].optional
+	}
+	return required
+}
+
 // fileName returns the path that a word names. It refuses the syntax of other shells, such as wildcards and redirections,
 // because it would silently create a file with a surprising name. Quoted names and existing files are taken literally.
 func (c *Command) fileName(w Word) (string, error) {

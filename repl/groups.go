@@ -52,7 +52,7 @@ func (s *Shell) stopGroupingForLog(line string) {
 
 // mayGroup reports whether the state of the shell allows it to send the requests of several lines together.
 func (s *Shell) mayGroup() bool {
-	if s.groups == nil || s.Tx != nil || s.changesBarred() != nil {
+	if s.groups == nil || s.Tx != nil || s.changesBarred() != nil || s.lacksFile() {
 		return false
 	}
 	showsEachRequest := s.Tracing || s.receiptsOn || s.timing
@@ -113,7 +113,7 @@ func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (
 
 	var answers []group.Answer
 	err := CatchPanic(func() error {
-		answers = s.groups.Do(ctx, g.ops, s.Timeout)
+		answers = s.sendGroup(ctx, g.ops)
 		return nil
 	})
 	if err != nil {
@@ -142,6 +142,25 @@ func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (
 		}
 	}
 	return max(g.length, 1), answers != nil // without answers, the group was not performed and nothing has changed
+}
+
+// sendGroup sends the requests of a group, under one guard for all of them. It returns nil if it has not performed them.
+func (s *Shell) sendGroup(ctx context.Context, ops []group.Op) []group.Answer {
+	if len(ops) < group.MinOps {
+		return nil
+	}
+	if ops[0].Kind == group.Read {
+		return s.groups.Do(ctx, ops, s.Timeout)
+	}
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	unguard, err := s.guard(ctx, cancel)
+	if err != nil { // each line will report it
+		return nil
+	}
+	defer unguard()
+	return s.groups.Do(ctx, ops, s.Timeout)
 }
 
 // answered is the heap for one line of a group. It uses the methods that Answer has, and those of the real Heap for the rest. Go

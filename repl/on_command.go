@@ -48,6 +48,16 @@ func (c *Command) endOn() {
 	}
 }
 
+// withoutOn returns the command inside `on`, whose arguments may be invalid. It returns any other command as it is.
+func (c *Command) withoutOn() Command {
+	if c.Verb.Name == "on" {
+		if inner, _ := parse(c.Tail); inner.Verb != nil {
+			return inner
+		}
+	}
+	return *c
+}
+
 // runOn is `on NODE LINE`. It replaces the command in c with the inner one, so that the shell treats the result and the receipts as
 // those of the inner command.
 func (s *Shell) runOn(c *Call) (Result, error) {
@@ -88,6 +98,7 @@ func (s *Shell) runOn(c *Call) (Result, error) {
 	defer func() { c.Ctx = outer }()
 	c.Ctx = admin.OnNode(outer, node)
 	c.Command = cmd
+	c.OnNode = true
 	if !cmd.Verb.Long {
 		var cancel context.CancelFunc
 		c.Ctx, cancel = c.RequestContext()

@@ -47,6 +47,7 @@ type Shell struct {
 	aliasesChanged func([]string)    // receives the names of the aliases; nil without completion
 	failed         bool              // a command failed
 	firstFailure   string            // in a script, the first command that failed, such as "line 3"; "" if there is none
+	unsaved        string            // in a script, the first command that failed to write its FILE, such as "kv export"; "" if there is none
 
 	// Retry repeats the last change whose outcome is unknown, if the heap does not track that change itself. `again` calls it.
 	Retry        func(context.Context, *Shell) (Result, error)
@@ -209,6 +210,7 @@ type Call struct {
 	Ctx      context.Context
 	sh       *Shell
 	Progress *Progress
+	OnNode   bool // the user has chosen the node, with `on`
 
 	// These let the timeout start again after the user has answered a question.
 	untimed   context.Context // Ctx without its deadline, which ends with the command or at Ctrl-C; nil if there is no timeout to restart
@@ -418,6 +420,13 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 		return err
 	}
 
+	unguard, err := s.guardCommand(ctx, cmd, cancel)
+	if err != nil {
+		s.fail(cmd.Verb.Name, err, s.Options.now().Sub(start))
+		return err
+	}
+	defer unguard()
+
 	// The time that it takes to start a trace does not count as the command's.
 	beforeTrace := s.Options.now()
 	finishTrace := s.startTrace(ctx, &cmd)
@@ -439,6 +448,7 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 	took := s.Options.now().Sub(start)
 	if err != nil {
 		err = s.Explain(ctx, err)
+		err = blameGuard(ctx, err)
 		err = s.blameHold(parent, err)
 		err = s.suggestAgain(cmd.Verb, inDoubtBefore, err)
 	}
@@ -489,6 +499,9 @@ func (s *Shell) report(cmd string, r Result, took time.Duration) error {
 // confirmArguments stops a command that a script may not run, and asks about arguments that are probably mistakes.
 func (s *Shell) confirmArguments(cmd Command) error {
 	if err := s.refuseBarredChange(cmd); err != nil {
+		return err
+	}
+	if err := s.refuseUnsavedChange(cmd); err != nil {
 		return err
 	}
 	if err := s.confirmOverwrite(cmd); err != nil {

@@ -77,14 +77,19 @@ func suggestion(name string) string {
 // subcommandSynonyms maps words that other tools use to the subcommands that do the same here.
 var subcommandSynonyms = map[string]string{"del": "rm", "delete": "rm", "remove": "rm", "list": "ls", "set": "put"}
 
-// suggestSubcommand suggests the subcommand that the first argument may be a misspelling or a synonym of; "" if there is none.
-func (c *Command) suggestSubcommand() string {
+// nearestSubcommand returns the subcommand that the first argument may be a misspelling or a synonym of; "" if there is none.
+func (c *Command) nearestSubcommand() string {
 	typed := strings.ToLower(c.Args[0].Text)
 	names := c.Verb.subcommandNames()
 	if slices.Contains(names, subcommandSynonyms[typed]) {
 		typed = subcommandSynonyms[typed]
 	}
-	if near := Nearest(typed, names); near != "" {
+	return Nearest(typed, names)
+}
+
+// suggestSubcommand words nearestSubcommand for the end of an error.
+func (c *Command) suggestSubcommand() string {
+	if near := c.nearestSubcommand(); near != "" {
 		return "; did you mean `" + c.Verb.Name + " " + near + "`?"
 	}
 	return ""

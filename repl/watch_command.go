@@ -145,6 +145,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 	s.exiting = inner.exiting
 	s.failed = s.failed || inner.failed
 	s.firstFailure = inner.firstFailure
+	s.unsaved = inner.unsaved
 
 	if declined() {
 		return Result{}, message.Errorf(message.Canceled, "`watch` has stopped, because it cannot ask for confirmation; run the command alone, or run `set yes on` first")

@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"fmt"
+	"io"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,7 +26,7 @@ func TestScriptRefusesToDestroyAfterAFailure(t *testing.T) {
 			"kv exprot t t.csv",
 			"mistake",
 			"on 0 kv get t absent",
-			"watch 1ms --times 1 kv get t absent",
+			"watch 1s --times 1 kv get t absent",
 		}
 		for _, failure := range failures {
 			for _, command := range []string{"kv drop t", "on 0 kv drop t", "kv rm t --prefix k", "ns rm n", "snap restore " + snapshot, "kill 0"} {
@@ -56,6 +57,78 @@ func TestScriptDestroysWithConsent(t *testing.T) {
 			if tables := ok(l.conn.Tables(t.Context()))(t); len(tables) > 0 {
 				t.Errorf("%+v has not dropped the table:\n%s", c, said)
 			}
+		}
+	})
+}
+
+// REPL11: a file that a script has failed to write may have been meant as the copy of what it changes next.
+func TestScriptRefusesChangesWithoutItsFile(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		l.do(`kv table t text int; kv put t key 1; ns add n; doc w n/d {"entries":[]}`, "m 8 as block; w block 3 old")
+		snapshot := ok(l.conn.Snap(t.Context(), ""))(t).ID
+		file := filepath.Join(t.TempDir(), "missing", "f")
+		failures := []string{
+			"snap save " + snapshot + " " + file,
+			"r block " + file,
+			"kv export t " + file,
+			"doc export n " + file,
+			"kv get t kye " + file,
+			"on 0 r block " + file,
+			"watch 1s --times 1 r block " + file,
+			"r block 3 " + file,
+			"r block $OUT",
+			"kv export t",
+			"kv exprot t " + file,
+			"kv export t " + file + " --fromat csv",
+		}
+		changes := []string{
+			"snap rm " + snapshot,
+			"f block",
+			"w block 3 new",
+			"kv rm t key",
+			"on 0 kv rm t key",
+			"doc rm n/d",
+			"begin; f block; commit",
+			strings.Repeat("kv put t key 2\n", 2*group.MinOps),
+		}
+		for _, failure := range failures {
+			for _, change := range changes {
+				wantText(t, failure+"; "+change, l.runScript(failure+"\n"+change), "was not run, because line 1 failed", "has not written its file")
+			}
+		}
+		l.do("snap check " + snapshot + "; doc r n/d")
+		if got := l.do("kv get t key; r block 3"); got != "1\nold\n" {
+			t.Errorf("the refused changes have left %q", got)
+		}
+
+		for i, prelude := range []string{
+			"r block " + file + "; set yes on",
+			"w block " + file,
+			"kv import t " + file,
+			"r block 9",
+			"r",
+			"kv get t absent",
+			"kv",
+			"mistake",
+		} {
+			said := l.runScript(fmt.Sprintf("%s\nkv put t key %d", prelude, i+2))
+			if got := l.do("kv get t key"); got != fmt.Sprintln(i+2) {
+				t.Errorf("the change after %q was refused:\n%s", prelude, said)
+			}
+		}
+	})
+}
+
+func TestShellAdvisesOnMisplacedFiles(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		l.do("m 4 as c; w c 4 text")
+		for line, want := range map[string]string{
+			"r c - ; r c -": "cannot write a second file to standard output",
+			"r c 4 -":       "write `- 4` after the address",
+			`r c 4 "a b"`:   "write `\"a b\" 4` after the address",
+		} {
+			_, _, said := l.run(repl.Options{}, line)
+			wantText(t, line, said, want)
 		}
 	})
 }
@@ -125,6 +198,48 @@ func TestScriptRefusesChangesAfterLosingItsLock(t *testing.T) {
 		_, _, said := l.run(repl.Options{In: script})
 		if got := l.do("kv get t key"); got != "0\n" || !strings.Contains(said, `because lock "deploy" was lost`) {
 			t.Errorf("the key is %q:\n%s", got, said)
+		}
+	})
+}
+
+// REPL12: the shell does not wait for its next renewal to find out that it has lost a lock.
+func TestShellConfirmsItsLockBeforeAChange(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		l.do("kv table t text int; kv put t key 0")
+		other := l.Dial(0)
+		breakLock := func() {
+			check(t, other.ReleaseLock(t.Context(), "deploy", ok(other.GetLock(t.Context(), "deploy"))(t).Token))
+		}
+		const lock = "lock deploy --ttl 1h\n"
+		grouped := strings.Repeat("kv put t key 1\n", 2*group.MinOps)
+
+		for _, change := range []string{"kv put t key 1\n", "on 0 kv put t key 1\n", "kv drop t --yes\n", grouped} {
+			wantText(t, change, l.runScriptWithPause(lock, change, breakLock), `was not run, because lock "deploy" was lost`)
+			if got := l.do("kv get t key"); got != "0\n" {
+				t.Fatalf("%.40q has set the key to %q", change, got)
+			}
+		}
+
+		said := l.runScriptWithPause(lock, "kv put t key 2\n"+lock+grouped, breakLock)
+		if got := l.do("kv get t key"); got != "1\n" || strings.Count(said, "was not run") != 1 {
+			t.Errorf("after the lock was acquired again, the key is %q:\n%s", got, said)
+		}
+	})
+}
+
+// REPL12: a change that is in progress ends with the lock.
+func TestShellStopsAChangeWithItsLock(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		l.do("kv table t text int")
+		other := l.Dial(0)
+		rows := io.MultiReader(pauseReader(func() {
+			check(t, other.ReleaseLock(t.Context(), "deploy", ok(other.GetLock(t.Context(), "deploy"))(t).Token))
+			time.Sleep(2 * time.Second) // past the next renewal
+		}), strings.NewReader("key,value\na,1\n"))
+
+		status, _, said := l.run(repl.Options{In: rows, Timeout: time.Minute}, "lock deploy --ttl 1s; kv import t - --key key")
+		if got := l.do("kv count t"); got != "0\n" || status != repl.ExitFailed || !strings.Contains(said, "the command was stopped, because") {
+			t.Errorf("status %d, and %q keys:\n%s", status, got, said)
 		}
 	})
 }

@@ -147,7 +147,12 @@ func runEditor(s *repl.Shell, c *repl.Call, file string) error {
 			"cannot run the editor %s: %v; set EDITOR to another program", message.Quote(words[0]), err)
 	}
 	cmd := exec.CommandContext(c.Ctx, words[0], append(words[1:], file)...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // so that it restores the terminal
+	cmd.Cancel = func() error {
+		if errors.Is(context.Cause(c.Ctx), client.ErrLockLost) { // the user may still save the edits to the file
+			return nil
+		}
+		return cmd.Process.Signal(syscall.SIGTERM) // so that it restores the terminal
+	}
 	if s.Interactive() {
 		cmd.Stdin = s.Options.In
 		cmd.Stdout = s.Options.Out

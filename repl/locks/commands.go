@@ -40,8 +40,8 @@ func lockVerbs() []repl.Verb {
 			More: "The shell renews the lock, and releases it on exit. If the shell dies, the lock expires after its TTL " +
 				"(default 10s). Without --wait, the command fails if the lock is held. " +
 				"Every transaction that the shell begins while it has a lock commits only if the lock is still held. " +
-				"A script that has failed to acquire a lock, or has lost it, changes no data until its `unlock`. " +
-				"The cluster does not check changes outside transactions. `lock ls` lists the locks; to acquire a lock named ls, " +
+				"Any other change starts only after the cluster has confirmed the lock, and is stopped if the lock is lost. " +
+				"A script that has failed to acquire a lock changes no data until its `unlock`. `lock ls` lists the locks; to acquire a lock named ls, " +
 				"quote the name.",
 			Examples: []string{"lock migration", "lock deploy --wait 1m --ttl 30s --holder alice"},
 		},
@@ -74,7 +74,10 @@ func lockVerbs() []repl.Verb {
 type heldLock struct {
 	*client.Lock
 	stopWarning func() bool // cancels the notice of its loss
+	gone        bool        // the cluster has denied the lock, which its Context learns only at the next renewal
 }
+
+func (l *heldLock) isLost() bool { return l.gone || l.Context().Err() != nil }
 
 // ownLocks are the locks of a shell, by name.
 type ownLocks map[string]*heldLock
@@ -142,10 +145,11 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	case s.Watching: // the command runs under `watch`
 		return repl.Result{}, message.Errorf(message.InvalidArgument,
 			"`watch` cannot acquire a lock; use `lock --wait` to wait for one")
-	case old != nil && old.Context().Err() == nil:
+	case old != nil && !old.isLost():
 		return repl.Result{}, message.Errorf(message.Taken,
 			"this shell already holds lock %s, with token %d", message.Quote(name), old.Token())
 	case old != nil: // the shell has lost this lock, but the cluster may not have expired it yet, so release it first
+		old.stopWarning()
 		ctx, cancel := c.RequestContext()
 		_ = old.Unlock(ctx)
 		cancel()

@@ -13,6 +13,7 @@ func Feature() repl.Feature {
 
 		Failed:      noteFailedLock,
 		BarsChanges: lacksLock,
+		Guard:       confirmLocks,
 
 		Values: map[string]string{
 			"LOCK":     "a lock name: any text of up to 255 bytes",

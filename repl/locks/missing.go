@@ -32,7 +32,7 @@ func noteFailedLock(s *repl.Shell, c *repl.Command) {
 		return
 	}
 	name := lockName(c)
-	if own := repl.StateOf[ownLocks](s)[name]; own == nil || own.Context().Err() != nil {
+	if own := repl.StateOf[ownLocks](s)[name]; own == nil || own.isLost() {
 		repl.StateOf[missingLocks](s)[name] = true
 	}
 }
@@ -44,7 +44,7 @@ func forgetMissing(s *repl.Shell, name string) {
 	delete(missing, unnamed)
 }
 
-// lacksLock returns an error if the script has failed to acquire a lock, or has lost one.
+// lacksLock returns an error if the script has failed to acquire a lock.
 func lacksLock(s *repl.Shell) error {
 	const remedy = "the script cannot change data until it acquires the lock, or runs `unlock` on it"
 	if missing := repl.StateOf[missingLocks](s); len(missing) > 0 {
@@ -53,15 +53,6 @@ func lacksLock(s *repl.Shell) error {
 			return fmt.Errorf("an earlier `lock` failed; %s", remedy)
 		}
 		return fmt.Errorf("lock %s was not acquired; %s", message.Quote(name), remedy)
-	}
-
-	if s.Tx != nil { // its commit checks the locks that the shell has acquired
-		return nil
-	}
-	for name, own := range repl.StateOf[ownLocks](s) {
-		if own.Context().Err() != nil {
-			return fmt.Errorf("lock %s was lost; %s", message.Quote(name), remedy)
-		}
 	}
 	return nil
 }
