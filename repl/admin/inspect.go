@@ -20,7 +20,8 @@ func viewVerbs() []repl.Verb {
 			Long:    true,
 			Does:    "run a read-only query on this node's page table",
 			More: "The page table is a SQLite database on each node. It covers only the companies that this node owns or " +
-				"used to own; `t` lists the whole heap. Its tables are companies, owners, nodes, extents, spans, log, " +
+				"used to own. If the result may therefore lack rows, `sql` prints it and fails; `on NODE sql` asks for one " +
+				"node's part, and `t` lists the whole heap. Its tables are companies, owners, nodes, extents, spans, log, " +
 				"leases, watches and documents, and its views are allocations and blocks. `sql select sql from " +
 				"sqlite_master` prints their columns. The table leases includes the shared memory regions that programs " +
 				"have mapped, with mapped = 1. The first query that needs the allocations loads them, and they are " +
@@ -85,6 +86,18 @@ func sql(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Fields = append(r.Fields, repl.Field{"more", true})
 		r.Failure = message.Errorf(message.OutOfBounds,
 			"only the first %d rows are shown; narrow the query, or page through it with LIMIT and OFFSET", len(found.Rows))
+	}
+
+	missing, err := uncoveredCompanies(s, c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if len(missing) > 0 {
+		r.Fields = append(r.Fields, repl.Field{"missing_companies", missing})
+		r.Empty = "" // "no rows" would be a guess
+		r.Failure = message.Errorf(message.OutOfBounds,
+			"the result is incomplete, because this node does not store %s; run `on NODE sql QUERY` for the part on one node, "+
+				"or `t` and `companies` for the whole heap", format.CompaniesText(missing))
 	}
 
 	r.Right = make([]bool, len(found.Columns))
