@@ -3,6 +3,7 @@ package repl
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"dmalloc/message"
 )
@@ -58,7 +59,7 @@ func (s *Shell) guardCommand(ctx context.Context, cmd Command, stop context.Canc
 // blameGuard adds to the error of a command that its guard has stopped it, if so.
 func blameGuard(ctx context.Context, err error) error {
 	reason, stopped := errors.AsType[guardEnded](context.Cause(ctx))
-	if !stopped {
+	if !stopped || strings.Contains(err.Error(), reason.Error()) { // some commands return the cause themselves
 		return err
 	}
 	return message.Errorf(message.CodeOf(err), "%v; the command was stopped, because %v", err, reason)
