@@ -107,12 +107,12 @@ func notRun(cmd Command, reason error) error {
 	return message.Errorf(message.Aborted, "`%s` was not run, because %v", cmd.FullName(), reason)
 }
 
-// noteUnsaved records a failed command that should have written a FILE. It also recognizes a misspelled subcommand.
+// noteUnsaved records a failed command that should have copied data to a FILE. It also recognizes a misspelled subcommand.
 func (s *Shell) noteUnsaved(c Command) {
 	if len(c.Args) > 0 && len(c.candidates()) == 0 {
 		c.Args = slices.Concat([]Word{{Text: c.nearestSubcommand()}}, c.Args[1:])
 	}
-	if s.unsaved == "" && c.meantToWriteFile() {
+	if s.unsaved == "" && c.meantToSaveData() {
 		s.unsaved = c.FullName()
 	}
 }

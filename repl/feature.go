@@ -53,6 +53,7 @@ const (
 	FileSafe   FileUse = 1 << iota // it is only read, or replaced only by its like, so a snapshot file needs no confirmation
 	FileStdin                      // - means standard input
 	FileStdout                     // it is written, although it is FileSafe; every FILE that is written may be - for standard output
+	FileReport                     // it is not a copy of the user's data, so a script may go on changing data if it was not written
 )
 
 // Register fills these tables, and nothing changes them afterwards.

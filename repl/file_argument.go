@@ -47,11 +47,11 @@ func (c *Command) writesFiles() bool {
 	return use&FileStdout != 0 || use&(FileSafe|FileStdin) == 0
 }
 
-// meantToWriteFile reports whether a command, whose arguments may be invalid, should have written a FILE. That is so if it requires
-// one, or has a word other than a size in or after the place of one.
-func (c *Command) meantToWriteFile() bool {
+// meantToSaveData reports whether a command, whose arguments may be invalid, should have copied data to a FILE. That is so if it
+// requires one, or has a word other than a size in or after the place of one.
+func (c *Command) meantToSaveData() bool {
 	forms := c.candidates()
-	if len(forms) == 0 || !c.writesFiles() {
+	if len(forms) == 0 || !c.writesFiles() || fileUses[c.FullName()]&FileReport != 0 {
 		return false
 	}
 

@@ -76,31 +76,31 @@ func (s referenceShell) run(lines string) string {
 // REPL9.
 func TestLastAddressDoesNotOutliveItsCommand(t *testing.T) {
 	for lines, why := range map[string]string{
-		"m 1":                       "`m` failed; give an address or a name",
-		"m 2":                       "`m` timed out",
-		"m 3":                       "`m` was canceled",
-		"m 4":                       "`m` failed",
-		"m 5":                       "`m` failed; run `again`",
-		"m 5; m 8; again":           "`again` failed; run `again`",
-		"m":                         "`m` failed",
-		"malloc ten":                "`m` failed",
-		"m 8 --acks":                "`m` failed",
-		`m 8 as "x`:                 "`m` had a syntax error",
-		"m 8 # caf\xe9":             "`m` was not run",
-		"nonsense x; m 8":           "`m` was not run",
-		"alias x = m 8\nfoo x; x":   "`m` was not run",
-		"alias x = m 1\nx":          "`m` failed",
-		"trace m 1":                 "`m` failed",
-		"on 0 m 1":                  "`m` failed",
-		"on 9999 m 8":               "`m` failed",
-		"watch --times 1 m 1":       "`m` failed",
-		"watch m 8":                 "`m` failed",
-		"m 1; d _; t _; map _":      "`m` failed",
-		"m 1; watch --times 1 echo": "`m` failed",
-		"map x none":                "`map` failed",
-		"d 0x500000002000":          "`d` failed",
-		"d _ missing/file; t 0":     "`t` failed",
-		"snap t ffff":               "`snap t` failed",
+		"m 1":                               "`m` failed; give an address or a name",
+		"m 2":                               "`m` timed out",
+		"m 3":                               "`m` was canceled",
+		"m 4":                               "`m` failed",
+		"m 5":                               "`m` failed; run `again`",
+		"m 5; m 8; again":                   "`again` failed; run `again`",
+		"m":                                 "`m` failed",
+		"malloc ten":                        "`m` failed",
+		"m 8 --acks":                        "`m` failed",
+		`m 8 as "x`:                         "`m` had a syntax error",
+		"m 8 # caf\xe9":                     "`m` was not run",
+		"nonsense x; m 8":                   "`m` was not run",
+		"alias x = m 8\nfoo x; x":           "`m` was not run",
+		"alias x = m 1\nx":                  "`m` failed",
+		"trace m 1":                         "`m` failed",
+		"on 0 m 1":                          "`m` failed",
+		"on 9999 m 8":                       "`m` failed",
+		"watch --times 1 m 1":               "`m` failed",
+		"watch m 8":                         "`m` failed",
+		"m 1; d _; t _; map _":              "`m` failed",
+		"m 1; watch --times 1 echo":         "`m` failed",
+		"map x none":                        "`map` failed",
+		"d 0x500000002000":                  "`d` failed",
+		"d _ missing/file; set yes on; t 0": "`t` failed",
+		"snap t ffff":                       "`snap t` failed",
 	} {
 		t.Run(lines, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -131,7 +131,7 @@ func TestLastAddressDoesNotOutliveItsCommand(t *testing.T) {
 func TestLastAddressSurvivesOtherFailures(t *testing.T) {
 	for _, lines := range []string{
 		"w _ 99 short", "t company 9", "on 9999 r _ 1", "nonsense; d 0x500000001000", "again", "snap load missing", "map accept 0",
-		"d _ missing/file", "map _", "watch --times 2 100ms d _", "alias x = m 1", "echo a; m 1", "m 1; d 0x500000001004",
+		"d _ missing/file; set yes on", "map _", "watch --times 2 100ms d _", "alias x = m 1", "echo a; m 1", "m 1; d 0x500000001004",
 	} {
 		s := newReferenceShell(t)
 		s.run(lines)

@@ -21,7 +21,10 @@ func Feature() repl.Feature {
 			"fault injection": {"pause", "resume"},
 			"administration":  {"node", "replicas", "lead", "verify", "recover", "upgrade"}, // verify is in package drills
 		},
-		Files: map[string]repl.FileUse{"graph": repl.FileSafe | repl.FileStdout}, // it replaces only graphs
+		Files: map[string]repl.FileUse{
+			"graph":   repl.FileSafe | repl.FileStdout | repl.FileReport, // it replaces only graphs
+			"sysdump": repl.FileReport,
+		},
 		Close: func(s *repl.Shell) {
 			unfollow(s)
 			closeViewers(s)

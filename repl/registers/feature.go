@@ -17,7 +17,7 @@ func Feature() repl.Feature {
 			"REGISTER": repl.Offer(registerNumbers),
 			"WRITER":   repl.Offer(writerNames),
 		},
-		Files: map[string]repl.FileUse{"reg load": repl.FileSafe},
+		Files: map[string]repl.FileUse{"reg load": repl.FileSafe, "reg evidence": repl.FileReport},
 		Values: map[string]string{
 			"REGISTER": "a 64-bit register number, in decimal or hexadecimal (0x…)",
 			"WRITER":   "a writer's key, or its first digits as shown in tags and by `reg keys`",
