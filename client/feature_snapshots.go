@@ -38,12 +38,25 @@ func (c caller) HeldNames(ctx context.Context, d *message.Directory, companies [
 	return names.InSnapshot(ctx, c.h.NameClient, d, companies)
 }
 
-func (c caller) RegisterAddresses(ctx context.Context) ([]uint64, error) {
-	return registers.Addresses(ctx, c.h.RegisterClient)
+func (c caller) HeldLocks(ctx context.Context) (held []message.HeldLock, err error) {
+	for from := ""; ; {
+		page, next, err := c.h.unkeyed().Locks(ctx, from, 0)
+		for _, l := range page {
+			held = append(held, message.HeldLock{Name: l.Name, Holder: l.Holder, LeftMS: uint64(l.Left.Milliseconds())})
+		}
+		if err != nil || next == "" {
+			return held, err
+		}
+		from = next
+	}
 }
 
-func (c caller) ReadQuorum(ctx context.Context, address uint64) ([]byte, message.Tag, error) {
-	r, err := registers.ReadQuorum(ctx, c.h.RegisterClient, address)
+func (c caller) RegisterAddresses(ctx context.Context, pause uint64) ([]uint64, error) {
+	return registers.Addresses(ctx, c.h.RegisterClient, pause)
+}
+
+func (c caller) ReadQuorum(ctx context.Context, address, pause uint64) ([]byte, message.Tag, error) {
+	r, err := registers.ReadQuorum(ctx, c.h.RegisterClient, address, pause)
 	return r.Value, r.Tag, err
 }
 
@@ -79,6 +92,11 @@ func (f ForNodes) KeptElsewhere(ctx context.Context, except message.NodeID) ([]K
 // TakeScheduledSnapshot takes a scheduled snapshot, and removes the scheduled ones that exceed the retention count.
 func (f ForNodes) TakeScheduledSnapshot(ctx context.Context, s message.Schedule) error {
 	return snapshots.TakeScheduled(ctx, f.h.SnapshotClient, s)
+}
+
+// CancelRestores makes the directory refuse every restore that has been planned so far.
+func (f ForNodes) CancelRestores(ctx context.Context) error {
+	return snapshots.CancelRestores(ctx, f.h.SnapshotClient)
 }
 
 // AbortRestore aborts an abandoned restore and releases its freeze on a company, unless the restore has committed.

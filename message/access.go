@@ -66,6 +66,10 @@ func (m *Message) Needs() Access {
 		}
 	case REGPUT: // the write-back phase of a register read
 		return ReadOnly
+	case REGGET, REGLIST:
+		if m.RegisterPause() != 0 { // a step of a restore
+			return Admin
+		}
 	case MONKEY:
 		request := new(MonkeyRequest)
 		err := json.Unmarshal(m.Data, request)

@@ -254,6 +254,13 @@
 // From format 10 on, a restore erases a user's register by writing the value registers.Tombstone. A client reports that value as
 // NotWritten, and REGLIST marks its row with "erased":true.
 //
+// From format 10 on, writes of users' plain registers also yield to a restore:
+//
+//   - A REGGET or REGLIST with a directory epoch in token pauses writes on its replica, until the replica's directory has a later
+//     epoch. The replica still stores a REGPUT, but sets token in its reply. A writer does not count that reply, and asks again.
+//   - The replies to REGTAG, REGGET and REGPUT have the directory's register_floor in length. A writer chooses a greater ts. If a
+//     reply to its REGPUT has a floor of at least its ts, a restore has overtaken the write, which starts again or fails.
+//
 // A quorum is more than half of all replicas, including dead ones. While the registers move to other members, the configuration
 // lists those in its field next. An operation then needs a quorum of the old replicas and a quorum of the new ones.
 //

@@ -11,3 +11,13 @@ const (
 	// ReservedLocks is how many locks can be held at a time even if that company is full.
 	ReservedLocks = 16384
 )
+
+// HeldLock is a lock that is held when a restore begins. Its holder trusts it for a while yet, so the restored heap must have it.
+type HeldLock struct {
+	Name   string `json:"name"`
+	Holder string `json:"holder"`
+	LeftMS uint64 `json:"left_ms"`
+}
+
+// MaxHeldLocksBytes limits the JSON of the locks that a restore keeps, because they become part of the directory.
+const MaxHeldLocksBytes = 128 << 10

@@ -143,6 +143,8 @@ type Restored struct {
 	Founders []NodeID  `json:"founders"`
 	Tree     string    `json:"tree,omitempty"` // the company's Merkle tree of receipts just before the restore; empty if it has none
 	Need     uint64    `json:"need,omitempty"` // bytes of memory that the company needs; becomes Company.Need
+	// Locks becomes Company.Locks.
+	Locks []HeldLock `json:"locks,omitempty"`
 }
 
 // Kept describes an owner's stored capture of a company. It is the reply to KEPT with a token.

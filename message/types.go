@@ -390,6 +390,8 @@ type Company struct {
 	// Tree is the receipt tree that this generation continues, if it started from a snapshot. The snapshot's own tree is older.
 	// Only the right edge is stored: the few hashes that suffice to append a leaf and to compute the root.
 	Tree string `json:"tree,omitempty"`
+	// Locks were held when a restore started this generation. Its initial state has them, in addition to those of Image.
+	Locks []HeldLock `json:"locks,omitempty"`
 	// Restored is the latest generation that started from a snapshot or empty, rather than from the previous generation's state.
 	Restored uint64 `json:"restored,omitempty"`
 	// Unindexed is set after a restore or a recovery, until the directory has loaded the company's names.
@@ -521,6 +523,8 @@ type Directory struct {
 	Schedule  *Schedule  `json:"schedule,omitempty"` // nil if there are no automatic snapshots
 	// Restoring has the Undo and RegisterTS of a restore whose registers may not all have been written yet, or is nil.
 	Restoring *Restore `json:"restoring,omitempty"`
+	// RegisterFloor is the RegisterTS of the last restore of plain registers. A write needs a greater timestamp to outlast it.
+	RegisterFloor uint64 `json:"register_floor,omitempty"`
 	// Master is the preferred leader of all companies that it owns, or nil if there is none.
 	Master *NodeID `json:"master,omitempty"`
 	// Raised is the format that the last UPGRADE set, or 0 if the format is still Settings.Version.

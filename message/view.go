@@ -70,6 +70,19 @@ func (m *Message) SetReadCounts(oneRound, twoRounds uint64) {
 	m.Low = twoRounds
 }
 
+// RegisterPause returns the directory epoch up to which a REGGET or REGLIST pauses the writes of registers, or 0: section 6. In the
+// reply to a REGPUT, it is not 0 while they are paused.
+func (m *Message) RegisterPause() uint64 { return m.Token }
+
+// SetRegisterPause is the inverse of RegisterPause.
+func (m *Message) SetRegisterPause(epoch uint64) { m.Token = epoch }
+
+// RegisterFloor returns the replica's [Directory.RegisterFloor] in the reply to a REGTAG, REGGET or REGPUT: section 6.
+func (m *Message) RegisterFloor() uint64 { return m.Length }
+
+// SetRegisterFloor is the inverse of RegisterFloor.
+func (m *Message) SetRegisterFloor(ts uint64) { m.Length = ts }
+
 // RegisterEpoch returns the epoch of the sender's configuration in a message about registers: section 6.
 func (m *Message) RegisterEpoch() uint64 { return m.Term }
 

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"dmalloc/client"
 	"dmalloc/internal/server/cluster/leadership"
 	"dmalloc/internal/server/cluster/packer"
@@ -40,7 +42,7 @@ func (n *Node) openServices() (err error) {
 
 	n.recovery = recovery.New(host{n}, n.cfg.Incarnation)
 	n.upgrade = upgrade.New(host{n}, n.cfg.Supports)
-	n.registers = keeper.New(host{n})
+	n.registers = keeper.New(host{n}, func(token uint64) time.Time { return n.snapshots.LastAwaited(token) })
 	restarted := n.identity.Boot > 1 || n.cfg.Join
 	n.recorder = recorder.New(n.cfg.ID, restarted)
 	n.openLeasing()

@@ -28,13 +28,15 @@ const (
 // Addresses returns, in order, the address of every user register of which a write completed before the call. It may also
 // return registers that have no value yet, or are erased. It asks enough replicas of each shard to intersect every write
 // quorum, and does not wait for the others. If too few answer, it returns what they listed, with Unavailable.
-func Addresses(ctx context.Context, rc RegisterClient) ([]uint64, error) {
+//
+// Unless pause is 0, each replica first pauses writes for as long as the directory has that epoch.
+func Addresses(ctx context.Context, rc RegisterClient, pause uint64) ([]uint64, error) {
 	for try := 1; ; try++ {
 		d, err := rc.backend.Decided(ctx)
 		if err != nil {
 			return nil, err
 		}
-		all, err := rc.listQuorums(ctx, d)
+		all, err := rc.listQuorums(ctx, d, pause)
 		retry := message.CodeOf(err) == message.Stale && try != maxListAttempts
 		if !retry || !wait.Sleep(ctx, time.Duration(try)*listRetry) {
 			return all, err
@@ -44,7 +46,7 @@ func Addresses(ctx context.Context, rc RegisterClient) ([]uint64, error) {
 
 // listQuorums merges the lists of the members. While registers move, the old members suffice, because every write still
 // needs a quorum of them. Stale means that the configuration has changed.
-func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) ([]uint64, error) {
+func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, pause uint64) ([]uint64, error) {
 	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -63,7 +65,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) 
 	lists := make(chan list, len(config.Members))
 	for _, m := range config.Members {
 		go func() { // ends with asking; lists has space for every result
-			addresses, err := rc.listMember(asking, m, config.Epoch)
+			addresses, err := rc.listMember(asking, m, config.Epoch, pause)
 			lists <- list{member: m, addresses: addresses, err: err}
 		}()
 	}
@@ -108,13 +110,14 @@ var errMoved = message.Errorf(message.Stale, "the registers moved to other nodes
 
 // listMember returns the addresses that one member stores. It fails if the member is in a later epoch, because it may then have
 // deleted some.
-func (rc RegisterClient) listMember(ctx context.Context, member message.Member, epoch uint64) (all []uint64, err error) {
+func (rc RegisterClient) listMember(ctx context.Context, member message.Member, epoch, pause uint64) (all []uint64, err error) {
 	var from uint64
 	for {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
 		m.Value = listPage // the limit
 		m.Length = message.KnowsLayouts
+		m.SetRegisterPause(pause)
 		a, err := rc.backend.Call(ctx, member.Node, m, listTimeout)
 		if err == nil {
 			err = a.Err()
@@ -154,19 +157,20 @@ func (rc RegisterClient) listMember(ctx context.Context, member message.Member, 
 }
 
 // ReadQuorum is Read for a user's register, except that a majority suffices under `--acks all` too, as it does for the rest of a
-// snapshot.
-func ReadQuorum(ctx context.Context, rc RegisterClient, address uint64) (Register, error) {
-	return rc.readQuorum(ctx, message.RegisterID{Address: address})
+// snapshot. pause is as in Addresses.
+func ReadQuorum(ctx context.Context, rc RegisterClient, address, pause uint64) (Register, error) {
+	return rc.readQuorum(ctx, message.RegisterID{Address: address}, pause)
 }
 
 // readQuorum is ReadQuorum for a register in any space.
-func (rc RegisterClient) readQuorum(ctx context.Context, id message.RegisterID) (Register, error) {
+func (rc RegisterClient) readQuorum(ctx context.Context, id message.RegisterID, pause uint64) (Register, error) {
 	if rc.backend.Directory().Settings.Signed {
 		return rc.readSigned(ctx, id)
 	}
 
 	run := rc.newCoordinator(id)
 	defer run.close()
+	run.pause = pause
 	run.writeAll = false              // a majority suffices for writing the value back
 	c := run.call()                   // the operation's parameters
 	c.Values = run.order.nearest(nil) // only the nearest replica returns a value that is larger than inlineBytes
@@ -195,6 +199,7 @@ func (rc RegisterClient) overwrite(ctx context.Context, id message.RegisterID, t
 
 	run := rc.newCoordinator(id)
 	defer run.close()
+	run.restores = true
 	run.writeAll = false // a majority suffices, even under `--acks all`
 	return run.run(ctx, registers.NewWriteWithTag(run.call(), tag, value))
 }

@@ -28,6 +28,7 @@ import (
 //	a replica replies Done      op takes the reply, and may begin a new round (step)
 //	a replica fails             the deferred queries are sent (handleReply)
 //	a replica replies Busy      its request is repeated after a backoff (backOff)
+//	a restore has paused writes the same, for the put of a write (step)
 //	a replica replies Stale     the side with the older configuration gets the newer one (handleStale)
 //	hedgeAt passes              the deferred queries are sent (run)
 //	resendAt passes             the unanswered requests are repeated, unless a slow link still has them (run)
@@ -41,6 +42,8 @@ type coordinator struct {
 	op       *registers.Operation
 	place    *ring.Placement // the replicas of each shard, in the configuration that op uses
 	writeAll bool            // a put needs all replicas, not a majority
+	pause    uint64          // a read pauses writes on its replicas up to this directory epoch; 0 for none
+	restores bool            // it is a write of a restore, which neither waits for a restore nor yields to one
 	begin    time.Time       // when the operation began
 	trace    func(rpc.Event) // nil unless the caller traces its requests
 
@@ -79,6 +82,8 @@ func (rc RegisterClient) newCoordinator(id message.RegisterID) *coordinator {
 	r.id = id
 	r.number = rc.shared.opCounter.Add(1)
 	r.place = rc.placement()
+	r.pause = 0
+	r.restores = false
 	r.begin = time.Now()
 	r.trace = rc.backend.Tracer()
 	r.writeAll = rc.backend.Directory().Settings.Acks == "all"
@@ -220,6 +225,11 @@ func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) 
 	r.traceMessage(got.a)
 	switch got.a.Status {
 	case message.Done:
+		if q.Kind == registers.Put && got.a.RegisterPause() != 0 && r.op.Chosen() && !r.restores {
+			r.permanentErr = errPaused
+			r.backOff(q)
+			return nil, false
+		}
 		delete(r.busy, q.To)
 	case message.Stale:
 		return r.handleStale(got)
@@ -234,6 +244,10 @@ func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) 
 		return nil, false
 	}
 
+	var floor uint64
+	if !r.restores {
+		floor = got.a.RegisterFloor()
+	}
 	before, _ := r.op.Phase() // the ID of the current round
 	next = r.op.Step(registers.Reply{
 		From:     q.To,
@@ -241,6 +255,7 @@ func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) 
 		Epoch:    q.Epoch,
 		Register: r.id,
 		Tag:      got.a.Tag(),
+		Floor:    floor,
 		Size:     got.a.Size,
 		Value:    got.a.Data,
 		HasValue: q.Kind == registers.Get && got.a.Size == uint64(len(got.a.Data)), // a reply omits a value that is too large
@@ -335,6 +350,9 @@ func (r *coordinator) backOff(q registers.Request) {
 
 // busyBackoff is the mean delay after consecutive Busy replies from one replica.
 var busyBackoff = backoff.Exponential{First: 2 * time.Millisecond, Max: 128 * time.Millisecond}
+
+// errPaused explains a write whose time has run out after a restore has delayed it.
+var errPaused = message.Errorf(message.Timeout, "a snapshot restore has paused writes")
 
 // errRetry takes the place of a reply, and makes the coordinator send the request again.
 var errRetry = errors.New("retry the request")

@@ -198,6 +198,7 @@ func (r *coordinator) sendRequest(q registers.Request, now time.Time) {
 		m.Size = min(q.MaxValueSize, message.MaxData)
 		oneRound, twoRounds := TakeReadCounts(r.rc) // for the node's statistics
 		m.SetReadCounts(oneRound, twoRounds)
+		m.SetRegisterPause(r.pause)
 	}
 	m.SetRegister(q.Register)
 	r.transmit(r.allocRequest(q), m, now)

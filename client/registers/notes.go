@@ -18,7 +18,7 @@ func noteRegister(number uint32) message.RegisterID {
 
 // ReadNote returns a note, which is empty if it was never written or has been erased.
 func ReadNote(ctx context.Context, rc RegisterClient, number uint32) ([]byte, error) {
-	r, err := rc.readQuorum(ctx, noteRegister(number))
+	r, err := rc.readQuorum(ctx, noteRegister(number), 0)
 	if message.CodeOf(err) == message.NotWritten {
 		return nil, nil
 	}

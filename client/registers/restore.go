@@ -28,7 +28,7 @@ func (rc RegisterClient) chooseTag(ctx context.Context, id message.RegisterID) (
 		return message.Tag{}, err
 	}
 
-	last := run.op.Result().Tag.TS
+	last := max(run.op.Result().Tag.TS, run.op.Floor())
 	if last == math.MaxUint64 {
 		return message.Tag{}, message.Errorf(message.Unsupported,
 			"%s has reached the maximum timestamp and cannot be written again; use another register", id)

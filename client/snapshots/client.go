@@ -17,11 +17,15 @@ type Backend interface {
 	SaveMapped(ctx context.Context, companies []message.Company) bool
 	// HeldNames returns the names in d that belong in a snapshot of these companies, which must be frozen.
 	HeldNames(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error)
+	// HeldLocks lists the locks, whose company must be frozen.
+	HeldLocks(ctx context.Context) ([]message.HeldLock, error)
 	// RegisterAddresses lists, in order, every register that has been written, and possibly some that are being written.
 	// With Unavailable, it returns those that it found.
-	RegisterAddresses(ctx context.Context) ([]uint64, error)
+	// Unless pause is 0, the replicas first pause writes for as long as the directory has that epoch.
+	RegisterAddresses(ctx context.Context, pause uint64) ([]uint64, error)
 	// ReadQuorum reads a register linearizably. With NotWritten, it returns the tag of an erased register.
-	ReadQuorum(ctx context.Context, address uint64) ([]byte, message.Tag, error)
+	// pause is as in RegisterAddresses.
+	ReadQuorum(ctx context.Context, address, pause uint64) ([]byte, message.Tag, error)
 	// Overwrite writes a register under the given tag.
 	Overwrite(ctx context.Context, address uint64, tag message.Tag, value []byte) error
 }

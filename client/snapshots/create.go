@@ -60,7 +60,8 @@ const (
 // The snapshot also contains the registers. They are read linearizably, one by one, before that
 // instant, so their values do not belong to one instant. If they are unused, they need no quorum: see [UnusedRegisters].
 //
-// Unavailable names a company that has no majority, and OutOfMemory says which disks are full.
+// Unavailable names a company that has no majority, and OutOfMemory says which disks are full. Busy means that a restore
+// has not finished the signed registers.
 func (sc SnapshotClient) Snap(ctx context.Context, note string) (CreateResult, error) {
 	return sc.SnapWithout(ctx, note)
 }
@@ -112,7 +113,7 @@ func (sc SnapshotClient) tryCreate(ctx context.Context, row message.Snapshot, wi
 	var registers capturedRegisters
 	var registersErr error
 	if len(without) == 0 {
-		registers, registersErr = sc.captureRegisters(ctx)
+		registers, registersErr = sc.captureRegisters(ctx, nil)
 		defer registers.close()
 	}
 

@@ -57,6 +57,8 @@
 //   - No acknowledged write is missing from both the restored heap and the undo snapshot (Q4). The freeze of a restore does not
 //     expire, and once RESTORE has been sent it is released only after the directory has fenced that restore. The exception is a
 //     company that fails to start: it cannot be frozen, so it is only checked again just before the commit.
+//   - That holds for plain registers too. Reading them for the undo snapshot pauses their writes until the directory's epoch
+//     changes, and a write that the restore then overtakes is not acknowledged.
 //   - The nodes have read the target of a restore, and the chunks that its undo snapshot shares, before RESTORE is sent.
 //   - A fetched chunk is used only if its hash matches its name.
 //

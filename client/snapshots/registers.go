@@ -28,6 +28,9 @@ import (
 // snapshot anyway (prepareRegisters), and puts a timestamp far above theirs into its plan (Restore.RegisterTS). Once the plan is
 // committed, RestoreRegisters writes the values with that timestamp.
 //
+// No acknowledged write may fall between those reads and those writes. So the reads pause the writes on their replicas, until the
+// plan is committed or can no longer be. The plan's timestamp then becomes Directory.RegisterFloor, which later writes exceed.
+//
 // It also erases the registers that only the undo snapshot has, by writing a tombstone to them. The two snapshots alone determine
 // all these writes. An attempt that listed the current registers instead could run late, and erase one that was first written
 // after the restore.
@@ -68,7 +71,9 @@ func (c capturedRegisters) close() {
 
 // captureRegisters reads every register and uploads the values to one node, from which the other owners of the directory
 // fetch them. The caller must close the result.
-func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegisters, err error) {
+//
+// planned is nil for an ordinary snapshot. For an undo snapshot, it is the directory for which the restore is planned.
+func (sc SnapshotClient) captureRegisters(ctx context.Context, planned *message.Directory) (c capturedRegisters, err error) {
 	deciding, cancel := sc.freezeContext(ctx) // nothing is frozen yet, but this read has the same time limit as a freeze
 	defer cancel()
 	d, err := sc.backend.Decided(deciding)
@@ -76,11 +81,20 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 		return c, explainFreezeTimeout(ctx, err, sc.freezeSlack())
 	}
 
+	// An undo snapshot may have half-restored registers, because only another restore can finish them.
+	if planned == nil && d.Restoring != nil && !directory.FinishesRestores(d) {
+		return c, unreadable(message.Errorf(message.Busy, "the restore of snapshot %.8s has not finished them; "+
+			"wait for it, or run `snap restore %.8[1]s` again if it was interrupted", d.Restoring.Undo.Undoes))
+	}
 	if err := sc.catchUpWithRestore(ctx, d); err != nil {
 		return c, unreadable(err)
 	}
 
-	addresses, err := sc.backend.RegisterAddresses(ctx)
+	var pause uint64
+	if planned != nil && directory.PausesRegisters(planned) {
+		pause = planned.Epoch
+	}
+	addresses, err := sc.backend.RegisterAddresses(ctx, pause)
 	if err != nil {
 		// If the list has no quorum and no register is known to be written, the caller may go on without the registers.
 		c.unused = message.CodeOf(err) == message.Unavailable && len(addresses) == 0 && d.RegistersUnused()
@@ -99,7 +113,7 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 	for try := 1; ; try++ {
 		busy := false
 		for _, n := range nodes { // one may be down, or have a full disk
-			c, err = sc.uploadRegisters(ctx, n, addresses)
+			c, err = sc.uploadRegisters(ctx, n, addresses, pause)
 			if err == nil || ctx.Err() != nil {
 				c.fence = d.Fence()
 				return c, err
@@ -146,6 +160,7 @@ func (sc SnapshotClient) uploadRegisters(
 	ctx context.Context,
 	node message.NodeID,
 	addresses []uint64,
+	pause uint64,
 ) (c capturedRegisters, err error) {
 	u, err := sc.newUploader(ctx, []message.NodeID{node})
 	if err != nil {
@@ -165,7 +180,7 @@ func (sc SnapshotClient) uploadRegisters(
 		hasValue := make([]bool, len(batch))
 		tags := make([]message.Tag, len(batch))
 		err := eachRegister(ctx, len(batch), func(ctx context.Context, i int) (err error) {
-			values[i], tags[i], err = sc.backend.ReadQuorum(ctx, batch[i])
+			values[i], tags[i], err = sc.backend.ReadQuorum(ctx, batch[i], pause)
 			hasValue[i] = err == nil
 			if message.CodeOf(err) == message.NotWritten {
 				return nil // it is erased, or its first write has not reached a quorum
@@ -239,7 +254,7 @@ func (sc SnapshotClient) prepareRegisters(
 		}
 	}
 
-	c, err = sc.captureRegisters(ctx)
+	c, err = sc.captureRegisters(ctx, d)
 	if c.unused && len(restored) == 0 { // there is nothing to write or to erase, so no quorum is needed
 		return c, nil
 	}
@@ -250,7 +265,8 @@ func (sc SnapshotClient) prepareRegisters(
 		c.close()
 		return capturedRegisters{}, err
 	}
-	if d.Restoring != nil { // the writes of that restore may still arrive
+	c.maxTS = max(c.maxTS, d.RegisterFloor) // a paused write may be just above it
+	if d.Restoring != nil {                 // the writes of that restore may still arrive
 		c.maxTS = max(c.maxTS, d.Restoring.RegisterTS)
 	}
 	if c.maxTS > math.MaxUint64-2*restoreLead { // the restored timestamp could overflow

@@ -25,21 +25,19 @@ import (
 // Raft group whose founders (initial replicas) load the company's image from their own copies of the snapshot. One entry in the
 // directory's log, the plan, starts all new generations at once. One attempt (tryRestore) has these steps:
 //
-//  1. Check that the snapshot can be restored, capture the current registers, and choose each company's founders (planRestore).
-//     Then save most of the undo snapshot in advance (preflush). Applications keep running.
-//  2. Pause changes of the directory, because any change would invalidate the plan.
-//  3. Freeze all companies, and save their state as the undo snapshot. They stay frozen, so that no later write is lost.
+//  1. Check that the snapshot can be restored, and choose each company's founders (planRestore). Then save most of the undo
+//     snapshot in advance (preflush). Applications keep running.
+//  2. Pause changes of the directory, because any change would invalidate the plan. Then capture the current registers, which
+//     pauses their writes.
+//  3. Freeze all companies, and save their state as the undo snapshot. They stay frozen, so that no later write is lost. Add the
+//     locks that are held to the plan.
 //  4. Commit the plan in the directory (commitRestore), and wait until the new generation of each company serves (awaitServing).
 //
 // finishRestore then writes the snapshot's registers.
 //
-// An attempt watches two numbers of the directory. If another change overtakes it, it fails with Stale, and restoreWithRetry
-// starts another attempt.
-//
-//   - The epoch grows with every change of the directory, and a plan is valid only for the epoch that it was made in. So
-//     raising the epoch cancels all planned restores, which is what fenceRestores does.
-//   - The fence (Directory.Fence) grows only when a restore commits; fenceRestores does not change it. It tells an attempt
-//     whether another restore has made the registers that it captured outdated.
+// The directory's epoch grows with every change, and a plan is valid only for the epoch that it was made in. So raising the epoch
+// cancels all planned restores, which is what fenceRestores does. If a change overtakes an attempt, that fails with Stale, and
+// restoreWithRetry starts another.
 //
 // A company fails to start if an earlier restore has given it founders that cannot start their replicas (failedToStart). Such a
 // company has never served. A new restore must be possible then, so steps 1 and 3 leave it out of the undo snapshot.
@@ -67,14 +65,14 @@ var restoreBackoff = backoff.Exponential{First: retryBackoff, Max: 4 * time.Seco
 
 // Restore rolls the whole heap back to a snapshot. It first takes a snapshot of the current state, so that it can be undone.
 // It is atomic: all companies start a new generation, or none does. Allocations made since the snapshot are gone and all
-// leases end; jobs and settings are not affected.
+// leases end; jobs and settings are not affected. A lock that is held loses its token, but is not granted again before it expires.
 //
 // The snapshot's registers are then written one by one, and all other registers are erased. If that is interrupted, the error
 // says whether the nodes finish it, or another Restore has to. A snapshot that was taken without the registers leaves them alone.
 //
 // The nodes first read the snapshot, and repair it if they can.
 // Missing means that there is no such snapshot, or that the reachable nodes do not have all of it intact. OutOfMemory means that
-// the nodes have too little memory or that the list of snapshots is full; nothing was changed.
+// the nodes have too little memory, that the list of snapshots is full, or that too many locks are held; nothing was changed.
 func (sc SnapshotClient) Restore(ctx context.Context, id string) (RestoreResult, error) {
 	return idempotency.Decide(ctx, sc.backend, message.RESTORE,
 		func(b Backend) (RestoreResult, error) { return New(b).restoreWithRetry(ctx, id) },
@@ -159,13 +157,6 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	if err := directory.CanRestore(d, heap.Record); err != nil {
 		return r, err
 	}
-	registers, err := sc.prepareRegisters(ctx, d, heap)
-	if err != nil {
-		return r, err
-	}
-	defer registers.close()
-
-	fence := d.Fence() // changes with each restore
 	*plan, err = sc.planRestore(ctx, d, heap)
 	if err != nil {
 		return r, err
@@ -192,16 +183,18 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	if err != nil {
 		return r, err
 	}
-	if d.Fence() != fence { // the captured registers and their timestamps are outdated
-		return r, message.Errorf(message.Stale, "another restore committed while this one was being planned")
+	registers, err := sc.prepareRegisters(ctx, d, heap)
+	if err != nil {
+		return r, err
 	}
+	defer registers.close()
 
 	anyRegisters := heap.Record.RegisterCount() > 0 || len(registers.addresses) > 0 || d.Restoring != nil
 	if heap.Record.Registers != nil && anyRegisters {
-		// Choose the timestamp of the restored registers, well ahead of the greatest present one. fence-1 is 0 before the first
-		// restore, and grows with each. Adding it makes the timestamp also exceed that of an earlier restore which has not
+		// Choose the timestamp of the restored registers, well ahead of the greatest present one. Fence()-1 is 0 before the
+		// first restore, and grows with each. Adding it makes the timestamp also exceed that of an earlier restore which has not
 		// written any register yet.
-		plan.RegisterTS = registers.maxTS + restoreLead + fence - 1
+		plan.RegisterTS = registers.maxTS + restoreLead + d.Fence() - 1
 	}
 
 	// Step 3. Block all writes.
@@ -220,10 +213,13 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, message.Errorf(message.Stale, "the directory changed after this restore was planned")
 	}
 
-	// Save the frozen state as the undo snapshot.
+	// Note the locks, and save the frozen state as the undo snapshot.
 	s.registers = registers
 	undo := message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id, Incomplete: len(failed) > 0}
-	r.Undo, err = sc.persist(ctx, &s, undo)
+	err = sc.keepLocks(ctx, d, failed, plan)
+	if err == nil {
+		r.Undo, err = sc.persist(ctx, &s, undo)
+	}
 	if err == nil && len(failed) > 0 { // those companies are not frozen, so one that has started may have accepted writes
 		stillFailed, _ := failedToStart(d, sc.nodeStatuses(ctx, d))
 		if !slices.Equal(stillFailed, failed) {
@@ -269,6 +265,30 @@ func checkRestorable(d *message.Directory, id string) error {
 	if len(d.Snapshots) >= message.MaxSnapshots {
 		return message.Errorf(message.OutOfMemory, "the cluster has reached the limit of %d snapshots, and a restore needs one more for undo; remove one with `snap rm ID`", len(d.Snapshots))
 	}
+	return nil
+}
+
+// keepLocks adds the locks that are held to the plan. Their holders learn of the restore only at their next renewal, so nobody else
+// may get them meanwhile. The companies are frozen, except for those that have failed to start.
+func (sc SnapshotClient) keepLocks(ctx context.Context, d *message.Directory, failed []message.CompanyID, plan *message.Restore) (err error) {
+	if !directory.KeepsLocks(d) {
+		return nil
+	}
+
+	held := d.Company(message.LockCompany).Locks // a company that never started still has those of the restore before
+	if !slices.Contains(failed, message.LockCompany) {
+		listing, cancel := sc.freezeContext(ctx)
+		defer cancel()
+		if held, err = sc.backend.HeldLocks(listing); err != nil {
+			return fmt.Errorf("list the locks: %w", err)
+		}
+	}
+	if size := len(message.JSON(held)); size > message.MaxHeldLocksBytes {
+		return message.Errorf(message.OutOfMemory, "%d locks are held, and their list has %s, but a restore can keep only %s; "+
+			"nothing was changed; stop the programs that hold them (see `locks`), and try again",
+			len(held), message.RoughSize(uint64(size)), message.SizeText(message.MaxHeldLocksBytes))
+	}
+	plan.Companies[message.LockCompany-1].Locks = held // the plan starts at company 1
 	return nil
 }
 
@@ -676,6 +696,9 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 	}
 	return err
 }
+
+// CancelRestores makes the directory refuse every restore that has been planned so far.
+func CancelRestores(ctx context.Context, sc SnapshotClient) error { return sc.fenceRestores(ctx, "") }
 
 // fenceRestores makes the directory refuse every restore that has been planned so far. The request raises the directory's epoch,
 // and a plan is valid only for the epoch that it was made in.

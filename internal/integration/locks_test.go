@@ -275,9 +275,11 @@ func TestLocks(t *testing.T) {
 			done := awaitWaiter(ctx, a.Nodes[1].Heap(), "restored", longLock)
 			undo := testcluster.Must[client.Restored](t)(h.Restore(ctx, beforeLocks)).Undo.ID
 			wantLost(t, "renewal", h.RenewLock(ctx, "restored", old, 0))
+			kept := testcluster.Must[client.LockInfo](t)(h.GetLock(ctx, "restored"))
+			check(t, h.ReleaseLock(ctx, "restored", kept.Token))
 			r := <-done
-			if r.err != nil || r.Token <= old {
-				t.Fatalf("the waiter got token %d after %d: %v", r.Token, old, r.err)
+			if r.err != nil || r.Token <= max(old, kept.Token) {
+				t.Fatalf("the waiter got token %d after %d and %d: %v", r.Token, old, kept.Token, r.err)
 			}
 			testcluster.Must[client.Restored](t)(h.Restore(ctx, undo))
 			if back, err := h.GetLock(ctx, "restored"); err != nil || back.Token <= r.Token || back.Left > time.Hour {

@@ -1,6 +1,7 @@
 package integration_test
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -118,10 +119,15 @@ func TestKilledRestoreErasesRegisters(t *testing.T) {
 			if err := h.DropSnapshot(ctx, undo); message.CodeOf(err) != message.Busy {
 				t.Errorf("removing the undo snapshot of an unfinished restore: %v, want busy", err)
 			}
+			if _, err := h.Snap(ctx, ""); message.CodeOf(err) != message.Busy || !strings.Contains(err.Error(), "`snap restore "+id[:8]+"`") {
+				t.Errorf("a snapshot during an unfinished restore: %v, want busy and the command that finishes it", err)
+			}
+			ok(h.SnapWithout(ctx, "", snapshots.Registers))(t)
 			ok(h.Restore(ctx, id))(t)
 		}
 		c.WaitDirectory("the end of the restore", func(d *message.Directory) bool { return d.Restoring == nil })
 		expectNoValue(t, h, 1)
+		ok(h.Snap(ctx, ""))(t)
 	})
 }
 
@@ -148,6 +154,20 @@ func TestSnapshotDuringARestoreIsNotMixed(t *testing.T) {
 		got := diff(ctx, t, admin.Heap, id, ok(slow.Snap(ctx, ""))(t).ID)
 		if len(got) > 0 || !restored.Load() {
 			t.Errorf("the snapshot differs from the restored one by %s; overlapped: %t", strings.Join(got, ", "), restored.Load())
+		}
+	})
+}
+
+func TestHTTPExplainsAnErasedRegister(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		api := testcluster.NewAPI(t, 1)
+		h, ctx := api.Dial(0).Heap, testContext(t)
+		id := ok(h.Snap(ctx, ""))(t).ID
+		values{1: "later"}.write(ctx, t, h)
+		ok(h.Restore(ctx, id))(t)
+		w := api.Send(0, "GET /registers/1")
+		if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "a restore has undone its writes") {
+			t.Errorf("got %d %s, want 404 and the restore as the cause", w.Code, w.Body)
 		}
 	})
 }

@@ -23,9 +23,9 @@ func TestKeyedLookupsEndWithARestore(t *testing.T) {
 			{`POST /v1/transactions {"do":[{"put":{"table":"t","key":"b","value":1}}]}`, key},
 			{"PUT /v1/tables/t/a 1", key},
 			{"DELETE /v1/allocations/a", key},
+			{`POST /write {"addr":7,"value":"first"}`, key},
 		}
 		unaffected := [][]string{
-			{`POST /write {"addr":7,"value":"first"}`, key},
 			{`PUT /v1/tables/u {"keys":"text","type":"int"}`, key},
 			{"POST /v1/snapshots/" + snapshot + "/restore", key},
 		}

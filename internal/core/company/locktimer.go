@@ -3,6 +3,7 @@ package company
 import (
 	"bytes"
 	"iter"
+	"slices"
 
 	"dmalloc/internal/core/company/keytree"
 	"dmalloc/message"
@@ -45,6 +46,35 @@ func deadlineToStore(rules *rules, x *message.Item, before uint64) uint64 {
 	}
 	renewals := (before + oneRenewal) & renewalMask
 	return timedMark | renewals | x.TTL
+}
+
+// KeepLocks adds the locks that were held before a restore to the restored state, each with the time that it had left as its TTL.
+// Call it before Renew, which gives them their tokens. It ignores the capacity: a lock that is left out could get two holders.
+//
+// The result is the initial state of a log, so it must be the same in every release.
+func (c *Company) KeepLocks(held []message.HeldLock) error {
+	const requestBytes = 8 // a lock's value begins with the ID of its acquisition; zeros match none
+	e := &entry{rules: &rules{leaderTimesLocks: true}, Applied: new(Applied)}
+	for _, l := range held {
+		x := message.Item{
+			Kind:  message.SetKey,
+			Key:   slices.Concat(firstLock, []byte(l.Name)),
+			Value: 1, // the number of the value's type
+			Data:  append(make([]byte, requestBytes), l.Holder...),
+			TTL:   min(max(l.LeftMS, 1), maxLockTTL),
+		}
+		restored, found := c.tables.keys.Find(x.Key)
+		if found && restored.Deadline()&timedMark != 0 && restored.Deadline()&maxLockTTL >= x.TTL { // it lasts long enough
+			continue
+		}
+
+		at, ok := c.allocValue(uint64(len(x.Data)), func(uint64) bool { return true })
+		if !ok {
+			return message.Errorf(message.OutOfMemory, "company %s has no addresses left for lock %s", c.cfg.ID, message.Quote(l.Name))
+		}
+		c.setKey(e, &x, at)
+	}
+	return nil
 }
 
 // LockTimers measures the TTLs of a company's locks. Its methods must not retain a key. They have no effect on the replicated state.

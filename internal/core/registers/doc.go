@@ -33,6 +33,8 @@
 //	REGISTER7  A replica that has adopted an epoch completes no request of an older epoch, whether it arrives later or is
 //	    waiting for the disk. Once Fenced is true, the old quorums can complete nothing more, and a copy reads all that they
 //	    completed.
+//	REGISTER8  No reply counts toward a write whose timestamp is at most that reply's floor, which is the timestamp of the last
+//	    restore. Such a write chooses a new tag, as the only exception to REGISTER3, or fails.
 //
 // # Driving an operation
 //

@@ -64,6 +64,7 @@ type Reply struct {
 	Epoch    uint64 // the epoch that the replica serves
 	Register message.RegisterID
 	Tag      message.Tag
+	Floor    uint64             // the timestamp of the last restore that the replica knows of, or 0 (REGISTER8)
 	Size     uint64             // of the value
 	Value    []byte             // retained and returned by an Operation, so it must not be modified
 	HasValue bool               // Value is set, rather than omitted because of its size

@@ -46,7 +46,7 @@ type Result struct {
 	Tag    message.Tag // the tag read or written; zero if the register was never written
 	Value  []byte      // the value read or written; nil for a copy that had nothing to store
 	Rounds int         // number of phases started
-	Err    error       // why the operation failed; a failed write has no effect
+	Err    error       // why the operation failed; a failed write has no effect, unless Chosen is true
 }
 
 // purpose is the type of an operation.
@@ -73,6 +73,9 @@ type Operation struct {
 	tag        message.Tag // what the operation has read, or is going to store; set when the first phase ends
 	value      []byte      // the value that belongs to tag; a write has it from the start
 	chosen     bool        // tag is the write's final tag (REGISTER3); always false in a read or a copy
+	pinned     bool        // the caller has chosen tag, so the write cannot choose another
+	overtaken  bool        // a restore has overtaken an earlier tag of this write
+	floor      uint64      // the greatest Reply.Floor so far
 	rounds     int         // the number of phases started
 	done       bool        // the operation has succeeded or failed
 	err        error       // why it has failed
@@ -102,6 +105,7 @@ func NewWriteWithTag(c Call, tag message.Tag, value []byte) *Operation {
 	o := NewWrite(c, tag.Writer, tag.Op, value)
 	o.tag = tag
 	o.chosen = true
+	o.pinned = true
 	return o
 }
 
@@ -129,12 +133,32 @@ func (o *Operation) Step(r Reply) []Request {
 	if !o.expects(r) {
 		return nil
 	}
+	o.floor = max(o.floor, r.Floor)
+	if o.chosen && o.tag.TS <= r.Floor {
+		return o.yieldToRestore()
+	}
+
 	o.replies = append(o.replies, r)
 	if o.missing(o.kind, anyReply) > 0 { // the phase needs more replies for a quorum
 		return nil
 	}
 	return o.next()
 }
+
+// yieldToRestore handles a write whose tag is not above that of the restored values (REGISTER8). The restore may overwrite the
+// value without having saved it, so the write starts again on the restored register.
+func (o *Operation) yieldToRestore() []Request {
+	if o.pinned {
+		return o.fail(message.TooOld, "a snapshot was restored after the write of %s began; the outcome is unknown, "+
+			"and the restore may have undone it; read the register, or write it again with a new idempotency key", o.call.Register)
+	}
+	o.chosen = false
+	o.overtaken = true
+	return o.begin(GetTag)
+}
+
+// Floor returns the greatest Reply.Floor so far. A caller that chooses the tag of a write must exceed it.
+func (o *Operation) Floor() uint64 { return o.floor }
 
 // Resend returns the current phase's requests, unchanged, for the replicas that have not replied.
 func (o *Operation) Resend() []Request {
@@ -185,7 +209,7 @@ func (o *Operation) Done() bool { return o.done }
 
 // Chosen reports whether a write has chosen its tag. If the write is abandoned after that, its outcome is unknown: it may take
 // effect at any later time, or never. A write that is abandoned earlier never has an effect.
-func (o *Operation) Chosen() bool { return o.chosen }
+func (o *Operation) Chosen() bool { return o.chosen || o.overtaken }
 
 // Result returns the outcome of the operation.
 func (o *Operation) Result() Result {
@@ -258,13 +282,13 @@ func (o *Operation) next() []Request {
 // chooseTag gives a write its final tag. The tag is higher than every tag on a quorum, and therefore higher than that of every
 // write that completed before this one began (REGISTER2).
 func (o *Operation) chooseTag() []Request {
-	newest := o.newest()
-	if newest.Tag.TS == math.MaxUint64 {
+	last := max(o.newest().Tag.TS, o.floor)
+	if last == math.MaxUint64 {
 		return o.fail(message.Unsupported, "%s has reached the maximum timestamp, %d, and cannot be written again; use another register",
-			o.call.Register, newest.Tag.TS)
+			o.call.Register, last)
 	}
 
-	o.tag = o.wrongTag(message.Tag{TS: newest.Tag.TS + 1, Writer: o.writer, Op: o.op})
+	o.tag = o.wrongTag(message.Tag{TS: last + 1, Writer: o.writer, Op: o.op})
 	o.chosen = true
 	return o.begin(Put)
 }

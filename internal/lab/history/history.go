@@ -89,7 +89,7 @@ type Op struct {
 	Expires  [2]int64
 	Blind    bool // the reply does not say what the cell held
 	Optional bool // the call either took effect before Return, or never does
-	Reissues bool // for a Restore: the cluster replaces a restored value other than 0, as it gives a held lock a new token
+	Reissues bool // for a Restore: the cluster chooses the value unless it is 0 in both states, as for the token of a lock
 	// A client that has sent a lock request several times may be refused, while an earlier attempt is still in the network and
 	// may yet win the lock. That is recorded as two calls with Raced set: the refusal, and an Optional call that can take effect
 	// only after it. The checker pairs them by their equal Call stamps.

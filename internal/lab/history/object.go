@@ -187,9 +187,10 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 			return nil
 		}
 		if o.Do == Restore {
+			held := c.unknown || c.value != 0
 			s.now = s.saved[o.Arg]
 			s.restored = o.Call
-			if o.Reissues && s.now.value != 0 { // the cluster replaces the restored value, as it does with a lock's token
+			if o.Reissues && (held || s.now.value != 0) { // a lock that is held in either state gets a new token
 				s.now = content{unknown: true}
 			}
 		}

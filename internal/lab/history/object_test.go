@@ -44,6 +44,7 @@ func TestCheckObject(t *testing.T) {
 		{"an undo snapshot lacks a write", []Op{save, write(6), {Do: Restore, Old: 1}}, false},
 		{"an undone attempt survives", []Op{save, restore, {Do: Write, Arg: 7, Unknown: true, Optional: true, Before: 10}, read(7)}, false},
 		{"a restored lock", []Op{write(5), save, {Do: Restore, Blind: true, Reissues: true}, read(9)}, true},
+		{"a lock that a restore keeps", []Op{save, write(5), {Do: Restore, Blind: true, Reissues: true}, read(9)}, true},
 		{"a lock from nowhere", []Op{save, {Do: Restore, Blind: true, Reissues: true}, read(9)}, false},
 		{"a rollback", []Op{write(5), write(6), discard, torn, read(5)}, true},
 		{"a second rollback", []Op{write(5), write(6), discard, read(6), read(5)}, false},

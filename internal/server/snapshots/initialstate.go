@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,13 +21,21 @@ import (
 //  2. AttachInitialState lets the starting replica read it.
 //  3. ReleaseInitialState removes the label, once a Raft snapshot contains all of the image.
 //
-// The label has one root, which is the image. Its value is the company's receipt tree (the state of the Merkle tree that proves
-// its receipts), which the replica needs too.
+// The label has one root, which is the image. Its value has what else the replica needs (initialStateValue).
 
 const initialStatePrefix = "seat "
 
 func initialStateLabel(id message.CompanyID, replica uint64) string {
 	return fmt.Sprintf("%s%s %d", initialStatePrefix, id, replica)
+}
+
+// initialStateValue returns the value of that label: the company's receipt tree (the state of the Merkle tree that proves its
+// receipts). If the restore keeps any locks, a line break and their JSON follow.
+func initialStateValue(c *message.Company) []byte {
+	if len(c.Locks) == 0 {
+		return []byte(c.Tree)
+	}
+	return append([]byte(c.Tree+"\n"), message.JSON(c.Locks)...)
 }
 
 // InitialStates lists the local replicas that need an initial state, as of one instant.
@@ -59,7 +68,7 @@ func (s *Service) RetainInitialState(c *message.Company, replica uint64) (stored
 	d := st.Draft()
 	stored, err = d.Have(name)
 	if stored && err == nil {
-		if err := d.Commit(initialStateLabel(c.ID, replica), []byte(c.Tree), name); err != nil {
+		if err := d.Commit(initialStateLabel(c.ID, replica), initialStateValue(c), name); err != nil {
 			return true, errors.Join(err, d.Abort())
 		}
 		return true, nil
@@ -104,10 +113,14 @@ func (s *Service) AttachInitialState(assignment *owner.Assignment) {
 		return
 	}
 
-	assignment.Tree = string(l.Value)
+	tree, locks, hasLocks := strings.Cut(string(l.Value), "\n")
+	assignment.Tree = tree
+	if err == nil && hasLocks {
+		err = json.Unmarshal([]byte(locks), &assignment.Locks)
+	}
 	assignment.OpenInitialState = func() (io.ReadCloser, error) {
 		if err != nil {
-			return nil, err // the error of the label's lookup above
+			return nil, err // the label could not be read
 		}
 		src := fallbackSource{s, st}
 		got, err := src.Get(l.Roots)
@@ -202,7 +215,7 @@ func (s *Service) fetchInitialState(st *chunkstore.Store, d *message.Directory, 
 	draft := st.Draft()
 	err := image.Copy(draft, s.peerSource(s.host.Context(), d, c.ID), name)
 	if err == nil {
-		err = draft.Commit(initialStateLabel(c.ID, replica), []byte(c.Tree), name)
+		err = draft.Commit(initialStateLabel(c.ID, replica), initialStateValue(c), name)
 	}
 	s.cfg.InitialStateFetched(InitialState{c.ID, replica}, err)
 	if err != nil {

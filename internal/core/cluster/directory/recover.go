@@ -53,6 +53,7 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 
 	c.Generation = d.NextGeneration(c.ID)
 	c.Image = ""                        // this generation does not start from a snapshot
+	c.Locks = nil                       // they belong to the image
 	c.Unindexed = rulesFor(d).nameIndex // its names must be loaded into the index again
 	c.Owners = []message.Owner{{Node: n.ID, Replica: c.Next}}
 	// The founder's From tells its node which old replica to take the state from.

@@ -103,6 +103,8 @@ type rules struct {
 	assumeSlotMaps bool
 	// assumeNameIndex: likewise for message.KnowsIndex and dropsNames.
 	assumeNameIndex bool
+	// liveRestores: RESTORE sets Company.Locks and Directory.RegisterFloor. Before, both stayed empty.
+	liveRestores bool
 }
 
 var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
@@ -147,6 +149,7 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			localTexts:      format >= 10,
 			assumeSlotMaps:  format >= 10,
 			assumeNameIndex: format >= 10,
+			liveRestores:    format >= 10,
 		}
 	}
 	return all

@@ -42,6 +42,15 @@ const (
 // registers have no such timestamp, and a second writer could overwrite what was written after the restore.
 func FinishesRestores(d *message.Directory) bool { return !d.Settings.Signed }
 
+// KeepsLocks reports whether a restore can add the present locks to the restored heap.
+func KeepsLocks(d *message.Directory) bool { return rulesFor(d).liveRestores }
+
+// PausesRegisters reports whether a restore can pause the writes of registers, so that none is lost. That needs a timestamp which
+// separates the writes before the restore from those after it, and signed registers have none.
+func PausesRegisters(d *message.Directory) bool {
+	return rulesFor(d).liveRestores && !d.Settings.Signed
+}
+
 // PauseToken returns the token with which a client that is about to restore asks the nodes to delay the operations of
 // YieldsToRestore. The client repeats that request, in KEPT messages, for as long as it needs the pause.
 //
@@ -219,6 +228,10 @@ func restore(d *message.Directory, data []byte) company.Result {
 		}
 	}
 
+	if PausesRegisters(d) {
+		d.RegisterFloor = max(d.RegisterFloor, r.RegisterTS)
+	}
+
 	// Replace the names and the tables with those of the snapshot.
 	before := d.Tables
 	d.Names = r.Names
@@ -262,6 +275,9 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 	}
 	if rulesFor(d).restoredNeeds {
 		c.Need = x.Need // the memory that its restored data takes
+	}
+	if KeepsLocks(d) {
+		c.Locks = x.Locks
 	}
 	c.Image = x.Image // names the company's part of the snapshot; empty if the company starts without data
 	c.Tree = x.Tree   // the receipt tree that the new generation continues

@@ -384,6 +384,8 @@ type Assignment struct {
 	OpenInitialState func() (io.ReadCloser, error)
 	// Tree is the encoded Merkle tree of receipts that the company continues, if OpenInitialState is set.
 	Tree string
+	// Locks are added to that state, if OpenInitialState is set.
+	Locks []message.HeldLock
 }
 
 // founders returns the addresses of a company's initial members, by replica.

@@ -152,6 +152,9 @@ func (h *Host) loadInitialState(assignment Assignment, state Machine) error {
 
 		// The state may be older than what clients have seen, so Renew gives all keys new versions.
 		if heap, ok := state.(*Heap); ok {
+			if err := heap.KeepLocks(assignment.Locks); err != nil {
+				return err
+			}
 			heap.Renew(FirstIndex(assignment.Generation))
 			heap.renewed = true
 			if restoring {

@@ -6,8 +6,9 @@
 //
 //   - passes each directory to the replica;
 //   - records the first use of registers in the directory, so that snapshots include them;
+//   - cancels a restore that has paused writes, if its client has disappeared;
 //   - migrates the registers when their members change, if this node leads the directory.
 //
-// The record of use and the migration each run in at most one background task. docs/design/registers.md explains the design.
+// The last three each run in at most one background task. docs/design/registers.md explains the design.
 // Next: package quorum.
 package keeper

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/registers/quorum"
 	"dmalloc/internal/server/service"
@@ -28,13 +29,18 @@ type Host interface {
 type Service struct {
 	host    Host
 	replica *quorum.Server // nil until Open
+	// lastAwaited returns when the client of a snapshot's token last gave a sign of life.
+	lastAwaited func(token uint64) time.Time
 
 	reporting wait.SingleTask // runs at most one task of reportUse at a time
 	moving    wait.SingleTask // the same for move
+	resuming  wait.SingleTask // the same for endAbandonedPause
 }
 
 // New returns the service. The node must call Open before it serves requests.
-func New(host Host) *Service { return &Service{host: host} }
+func New(host Host, lastAwaited func(token uint64) time.Time) *Service {
+	return &Service{host: host, lastAwaited: lastAwaited}
+}
 
 // Service returns the handlers and the hook.
 func (s *Service) Service() service.Service {
@@ -57,6 +63,7 @@ func (s *Service) Service() service.Service {
 func (s *Service) Open(cfg quorum.Config) (err error) {
 	cfg.Ask = askFunc(s.host.AskOnce)
 	cfg.Refresh = s.host.RefreshDirectory
+	cfg.Directory = s.host.Directory
 	s.replica, err = quorum.Open(cfg)
 	return err
 }
@@ -78,6 +85,7 @@ func (s *Service) Replica() *quorum.Server { return s.replica }
 func (s *Service) tick() {
 	s.move()
 	s.reportUse()
+	s.endAbandonedPause()
 }
 
 // Learn passes a directory's keys and its configuration of the registers to the replica. Once a directory records this start of the
@@ -112,7 +120,7 @@ func (s *Service) handle(m *message.Message, reply service.Reply) {
 	})
 }
 
-// reportTimeout limits one attempt of reportUse.
+// reportTimeout limits one attempt of reportUse or endAbandonedPause.
 const reportTimeout = 5 * time.Second
 
 // reportUse records the use of registers that were written without the directory, or in a data format that did not record it.
@@ -126,6 +134,28 @@ func (s *Service) reportUse() {
 		ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 		defer cancel()
 		_ = s.host.Heap().Change(ctx, message.REGUSE, nil) // another node was first, or the next tick tries again
+		s.host.RefreshDirectory(ctx)
+	})
+}
+
+// abandonedAfter is how long a restore may delay writes without a sign of life from its client.
+const abandonedAfter = 3 * time.Second
+
+// endAbandonedPause cancels a restore that delays writes although its client has died or given up. That raises the directory's
+// epoch, which ends the pause on all replicas.
+func (s *Service) endAbandonedPause() {
+	d := s.host.Directory()
+	if !s.replica.DelaysWrites(d) {
+		return
+	}
+	if time.Since(s.lastAwaited(directory.PauseToken(d))) < wait.Extend(s.host.Context(), abandonedAfter) {
+		return
+	}
+
+	s.resuming.Start(s.host.Go, func() {
+		ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
+		defer cancel()
+		_ = s.host.Heap().CancelRestores(ctx) // the next tick tries again
 		s.host.RefreshDirectory(ctx)
 	})
 }

@@ -34,6 +34,8 @@
 //	QUORUM7  After a start, a replica serves no value until it knows every earlier recovery. Otherwise the members that a recovery
 //	    gave up could return together, and form a quorum of their old epoch.
 //	QUORUM8  A node that a recovery left out deletes all its registers before it serves a later epoch.
+//	QUORUM9  A read for a restore sees every put that the replica acknowledges without reporting the restore's pause or floor,
+//	    unless that restore can no longer commit.
 //
 // Signed registers tolerate Byzantine replicas (signed.go; package signed implements the protocol). They use the same store,
 // where each value follows its certificate, and a second store for promises. lie.go injects the fault that makes a node lie.

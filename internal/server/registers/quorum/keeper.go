@@ -48,6 +48,7 @@ type Config struct {
 	Registers    message.Registers         // the initial configuration; a stored one of the same or a later epoch wins
 	Ask          Transport                 // reaches the other nodes
 	Refresh      func(ctx context.Context) // fetches the directory and then calls Learn; may be nil
+	Directory    func() *message.Directory // returns the node's copy; may be nil if nothing is ever restored
 	Log          *slog.Logger
 	Synced       func(took time.Duration) // called with the duration of each fsync; may be nil
 	Moved        func(count uint64)       // called when Move makes progress; see moveProgress; may be nil
@@ -77,6 +78,8 @@ type Server struct {
 	directoryEpoch atomic.Uint64 // the newest epoch that Learn has got from the directory itself, not from a peer
 	confirmed      atomic.Bool   // Confirm has been called, so the Server knows every earlier recovery (QUORUM7)
 	refreshing     atomic.Bool   // a call of cfg.Refresh is in progress
+	pausedUpTo     atomic.Uint64 // a restore has paused writes while the directory's epoch is at most this (restore.go)
+	delayedUpTo    atomic.Uint64 // pausedUpTo when the pause last delayed a write
 	counts         counts        // for metrics
 	furthest       moveProgress  // how far Move has come
 	sweep          chan struct{} // capacity 1; tells the sweeper to look for shards to delete
@@ -309,6 +312,10 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 
+	if m.Op == message.REGGET || m.Op == message.REGLIST {
+		raiseEpoch(&k.pausedUpTo, m.RegisterPause()) // before anything is read (QUORUM9)
+	}
+
 	switch m.Op {
 	case message.REGSHOW, message.REGPERMIT, message.REGSTORE:
 		k.handleSigned(m, reply)
@@ -411,6 +418,7 @@ func (k *Server) encodeReply(m *message.Message, r registers.Reply) *message.Mes
 	a.Size = r.Size
 	a.Data = r.Value
 	a.SetTag(r.Tag)
+	k.reportRestore(m, a)
 	return a
 }
 

@@ -283,6 +283,11 @@ func (s *salvager) loadInitialState(c *state, r *replica) error {
 		return err
 	}
 	install()
+	if current {
+		if err := c.KeepLocks(listed.Locks); err != nil {
+			return err
+		}
+	}
 	c.Renew(owner.FirstIndex(r.Generation)) // gives all keys new versions, as the replica did at its start
 	if current && listed.Image != "" {
 		return c.SetReceiptTree(listed.Tree) // an image does not contain the tree of receipts
