@@ -64,13 +64,13 @@ func (t target) replace(o Options, write func(io.Writer) error) error {
 	if o.Access == Public && t.old == nil {
 		mode = 0o666
 	}
-	d, err := newDraft(t.path, mode)
+	d, err := atomicfile.NewDraft(t.path, mode)
 	if err != nil {
 		return Error("write", t.name, err)
 	}
-	defer d.close()
+	defer d.Close()
 
-	if err := write(fileWriter{d.file, t.name}); err != nil {
+	if err := write(fileWriter{d.File, t.name}); err != nil {
 		return err
 	}
 	if err := t.finish(d, o); err != nil {
@@ -80,21 +80,21 @@ func (t target) replace(o Options, write func(io.Writer) error) error {
 }
 
 // finish sets the attributes of a complete draft, and publishes it.
-func (t target) finish(d *draft, o Options) error {
+func (t target) finish(d *atomicfile.Draft, o Options) error {
 	if t.old != nil && o.Access != Secret {
-		inheritPermissions(d.file, t.old)
+		inheritPermissions(d.File, t.old)
 	}
 	if !o.Modified.IsZero() {
-		_ = os.Chtimes(d.path, time.Time{}, o.Modified) // some file systems refuse, which is no reason to lose the file
+		_ = os.Chtimes(d.Path, time.Time{}, o.Modified) // some file systems refuse, which is no reason to lose the file
 	}
 	if !o.Sync {
-		return d.publish(t.path)
+		return d.Publish(t.path)
 	}
 
-	if err := d.file.Sync(); err != nil {
+	if err := d.File.Sync(); err != nil {
 		return err
 	}
-	if err := d.publish(t.path); err != nil {
+	if err := d.Publish(t.path); err != nil {
 		return err
 	}
 	err := atomicfile.SyncDir(filepath.Dir(t.path), syscall.EINVAL, errors.ErrUnsupported)

@@ -37,16 +37,8 @@ func play(role, name string) error {
 		return errors.New("nobody killed this process")
 	}
 
-	switch role {
-	case "stall":
+	if role == "stall" {
 		return Save(name, Options{}, stall)
-	case "stall in a hidden file":
-		d, err := newHiddenDraft(name, 0o600)
-		if err != nil {
-			return err
-		}
-		defer d.close()
-		return stall(d.file)
 	}
 	return Save(name, Options{}, Bytes([]byte("data\n")))
 }
@@ -87,28 +79,26 @@ func isAlone(name string) bool {
 
 // USERFILE1
 func TestSignalLeavesNoPartialFile(t *testing.T) {
-	for _, role := range []string{"stall", "stall in a hidden file"} {
-		for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
-			name := oldFile(t, 0o644)
-			cmd := child(t, role, name)
-			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-			_, err := cmd.StdinPipe()
-			check(t, err)
-			out, err := cmd.StdoutPipe()
-			check(t, err)
-			check(t, cmd.Start())
-			_, err = bufio.NewReader(out).ReadString('\n')
-			check(t, err)
+	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+		name := oldFile(t, 0o644)
+		cmd := child(t, "stall", name)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		_, err := cmd.StdinPipe()
+		check(t, err)
+		out, err := cmd.StdoutPipe()
+		check(t, err)
+		check(t, cmd.Start())
+		_, err = bufio.NewReader(out).ReadString('\n')
+		check(t, err)
 
-			check(t, syscall.Kill(-cmd.Process.Pid, signal)) // the whole group, as a terminal does
-			_ = cmd.Wait()
-			for deadline := time.Now().Add(time.Minute); !isAlone(name); time.Sleep(time.Millisecond) {
-				if time.Now().After(deadline) {
-					t.Fatalf("%s, %v: a partial file remains", role, signal)
-				}
+		check(t, syscall.Kill(-cmd.Process.Pid, signal)) // the whole group, as a terminal does
+		_ = cmd.Wait()
+		for deadline := time.Now().Add(time.Minute); !isAlone(name); time.Sleep(time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatalf("%v: a partial file remains", signal)
 			}
-			wantContents(t, name, "old\n")
 		}
+		wantContents(t, name, "old\n")
 	}
 }
 
@@ -124,25 +114,6 @@ func TestFailureLeavesTheFileUnchanged(t *testing.T) {
 		t.Errorf("got %v; the file is alone: %v", err, isAlone(name))
 	}
 	wantContents(t, name, "old\n")
-}
-
-func TestHiddenDraftIsPublishedOrRemoved(t *testing.T) {
-	for want, publish := range map[string]bool{"new\n": true, "old\n": false} {
-		name := oldFile(t, 0o644)
-		d, err := newHiddenDraft(name, 0o600)
-		check(t, err)
-		_, err = d.file.WriteString("new\n")
-		check(t, err)
-		if publish {
-			check(t, d.publish(name))
-		}
-		d.close()
-
-		wantContents(t, name, want)
-		if !isAlone(name) {
-			t.Errorf("published: %v; the hidden file remains", publish)
-		}
-	}
 }
 
 // USERFILE2

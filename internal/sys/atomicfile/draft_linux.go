@@ -1,4 +1,4 @@
-package userfile
+package atomicfile
 
 import (
 	"errors"
@@ -10,7 +10,7 @@ import (
 )
 
 // newUnnamedDraft creates a file without a name in dir. It fails if the file system cannot do that, or /proc is not mounted.
-func newUnnamedDraft(dir string, mode os.FileMode) (d *draft, ok bool) {
+func newUnnamedDraft(dir string, mode os.FileMode) (d *Draft, ok bool) {
 	f, err := os.OpenFile(dir, os.O_WRONLY|unix.O_TMPFILE, mode)
 	if err != nil {
 		return nil, false
@@ -20,13 +20,13 @@ func newUnnamedDraft(dir string, mode os.FileMode) (d *draft, ok bool) {
 		_ = f.Close()
 		return nil, false
 	}
-	return &draft{file: f, path: path, unnamed: true}, true
+	return &Draft{File: f, Path: path, unnamed: true}, true
 }
 
 // link gives an unnamed draft the name path.
-func (d *draft) link(path string) error {
+func (d *Draft) link(path string) error {
 	linkAs := func(name string) error {
-		return unix.Linkat(unix.AT_FDCWD, d.path, unix.AT_FDCWD, name, unix.AT_SYMLINK_FOLLOW)
+		return unix.Linkat(unix.AT_FDCWD, d.Path, unix.AT_FDCWD, name, unix.AT_SYMLINK_FOLLOW)
 	}
 	if err := linkAs(path); !errors.Is(err, fs.ErrExist) {
 		return err

@@ -1,4 +1,4 @@
-package userfile
+package atomicfile
 
 import (
 	"crypto/rand"
@@ -9,26 +9,26 @@ import (
 	"syscall"
 )
 
-// draft is a file that is being written, and that disappears unless it is published (USERFILE1).
+// Draft is a file that is being written, and that disappears unless it is published.
 //
 // Where the system allows, it has no name, so that the kernel frees it however the process ends. Elsewhere, as on macOS and NFS,
 // it is a hidden file, and a child process removes it when this process ends.
-type draft struct {
-	file    *os.File
-	path    string // leads to the file while it is open
+type Draft struct {
+	File    *os.File
+	Path    string // leads to the file while it is open
 	unnamed bool
 	remove  func() // removes a hidden file that has not been published; nil if the draft is unnamed
 }
 
-// newDraft creates a draft in the directory of path. The umask applies to mode.
-func newDraft(path string, mode os.FileMode) (*draft, error) {
+// NewDraft creates a draft in the directory of path. The umask applies to mode.
+func NewDraft(path string, mode os.FileMode) (*Draft, error) {
 	if d, ok := newUnnamedDraft(filepath.Dir(path), mode); ok {
 		return d, nil
 	}
 	return newHiddenDraft(path, mode)
 }
 
-func newHiddenDraft(path string, mode os.FileMode) (*draft, error) {
+func newHiddenDraft(path string, mode os.FileMode) (*Draft, error) {
 	hidden := hiddenName(path)
 	remove := removeAtExit(hidden)
 	f, err := os.OpenFile(hidden, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
@@ -36,7 +36,7 @@ func newHiddenDraft(path string, mode os.FileMode) (*draft, error) {
 		remove()
 		return nil, err
 	}
-	return &draft{file: f, path: hidden, remove: remove}, nil
+	return &Draft{File: f, Path: hidden, remove: remove}, nil
 }
 
 // hiddenName returns an unused name beside path. It includes at most 50 characters of the original, to leave space for its suffix.
@@ -65,20 +65,20 @@ func removeAtExit(path string) (remove func()) {
 	}
 }
 
-// publish gives the draft the name path, in place of any file that has it.
-func (d *draft) publish(path string) error {
+// Publish gives the draft the name path, in place of any file that has it.
+func (d *Draft) Publish(path string) error {
 	if d.unnamed {
 		return d.link(path)
 	}
-	if err := d.file.Close(); err != nil { // NFS reports failed writes only now
+	if err := d.File.Close(); err != nil { // NFS reports failed writes only now
 		return err
 	}
-	return os.Rename(d.path, path)
+	return os.Rename(d.Path, path)
 }
 
-// close releases the draft, and discards it unless it has been published.
-func (d *draft) close() {
-	_ = d.file.Close()
+// Close releases the draft, and discards it unless it has been published.
+func (d *Draft) Close() {
+	_ = d.File.Close()
 	if !d.unnamed {
 		d.remove()
 	}
