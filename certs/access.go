@@ -60,8 +60,17 @@ func limitedIssuer(authority *x509.Certificate) *x509.Certificate {
 
 func clientDir(dir string, access message.Access) string { return filepath.Join(dir, access.String()) }
 
+// clientFiles returns the files that issueClient replaces.
+func clientFiles(dir string, access message.Access) []string {
+	sub := clientDir(dir, access)
+	return []string{filepath.Join(sub, Client.certificate()), filepath.Join(sub, authorityCertificate)}
+}
+
 // issueClient writes the subdirectory of dir for an access level: a client's key and certificate, and a copy of ca.crt.
 func (a *authority) issueClient(dir string, access message.Access, now time.Time) error {
+	if err := checkReplaceable(clientFiles(dir, access)...); err != nil {
+		return err
+	}
 	sub := clientDir(dir, access)
 	trusted, err := readFile(filepath.Join(dir, authorityCertificate))
 	if err != nil {

@@ -30,7 +30,7 @@
 // curl expect, and are valid for both ends of a connection. A client's certificate is valid only for the end that connects.
 //
 // Errors are of type *message.Error, and their text names the file and the remedy. InvalidArgument means that a file is missing
-// or already exists, or that an argument is wrong. Forbidden means that a certificate has expired or belongs to another role,
+// or must not be replaced, or that an argument is wrong. Forbidden means that a certificate has expired or belongs to another role,
 // that other users can read a key, or that this user cannot read a file. Corrupt means that a file is damaged, and Unavailable
 // that reading or writing failed.
 //
@@ -38,7 +38,8 @@
 //
 //	CERTS1  Make never overwrites a file. It writes ca.crt last, and nothing loads without that file, so the output of an
 //	    interrupted Make is never used.
-//	CERTS2  Files are written atomically, and a key is never readable by other users, not even briefly.
+//	CERTS2  Files are written atomically, and a key is never readable by other users, not even briefly. A read-only file is
+//	    never replaced, and no partial file remains if the process is killed.
 //	CERTS3  A Config holds a matching certificate, key and CA for the requested role. Load rejects files that do not match,
 //	    with an error that names the file and the remedy.
 //	CERTS4  A Config reloads changed files at the next connection. While they are invalid, it keeps the previous ones, and

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/x509"
 	"encoding/pem"
@@ -8,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/internal/sys/secretfile"
@@ -121,17 +121,31 @@ func exists(path string) bool {
 	return err == nil
 }
 
+// checkReplaceable refuses files whose permissions forbid writing, which a rename would ignore (CERTS2).
+func checkReplaceable(paths ...string) error {
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o222 == 0 {
+			return fileError(message.InvalidArgument, path, "is read-only; nothing was changed; to replace it, allow writing with `chmod u+w`")
+		}
+	}
+	return nil
+}
+
 // writeFile creates or replaces a file atomically (CERTS2).
 func writeFile(path string, data []byte, mode os.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*") // created with mode 0600
+	if err := checkReplaceable(path); err != nil {
+		return err
+	}
+	d, err := atomicfile.NewDraft(path, 0o600)
 	if err != nil {
 		return writeError(path, err)
 	}
-	// Replace fills f, syncs and closes it, and renames it to path. After a failure, it deletes the temporary file with Remove.
-	err = atomicfile.Replace(path, f.Name(), f, atomicfile.Options{Remove: os.Remove}, func(w io.Writer) error {
-		_, err := w.Write(data)
-		return errors.Join(err, f.Chmod(mode))
-	})
+	defer d.Close()
+
+	_, err = d.File.Write(data)
+	if err = cmp.Or(err, d.File.Chmod(mode), d.File.Sync()); err == nil {
+		err = d.Publish(path)
+	}
 	if err != nil {
 		return writeError(path, err)
 	}

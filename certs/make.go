@@ -144,6 +144,18 @@ func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 		}
 	}
 
+	// Check all files first, so that a refusal leaves no certificates with different hosts or dates.
+	var replaced []string
+	for _, r := range all {
+		replaced = append(replaced, filepath.Join(dir, r.certificate()))
+	}
+	for _, access := range issuedAccesses(dir) {
+		replaced = append(replaced, clientFiles(dir, access)...)
+	}
+	if err := checkReplaceable(replaced...); err != nil {
+		return err
+	}
+
 	// Each certificate keeps its access level, and also its hosts unless new ones were given.
 	for _, r := range all {
 		roleNames := names

@@ -259,3 +259,30 @@ func FuzzHosts(f *testing.F) {
 		}
 	})
 }
+
+// CERTS2
+func TestRenewSparesReadOnlyFiles(t *testing.T) {
+	for _, name := range []string{"node-1.crt", "read-only/client.crt", "read-only/ca.crt"} {
+		dir := makeTestCerts(t, 2)
+		a, err := readAuthority(dir, monday)
+		if err == nil {
+			err = a.issueClient(dir, message.ReadOnly, monday)
+		}
+		if err == nil {
+			err = os.Chmod(filepath.Join(dir, name), 0o444)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		first := filepath.Join(dir, Launcher.certificate()) // Renew begins with it
+		before, _ := os.ReadFile(first)
+
+		err = RenewAt(dir, nil, 0, monday.AddDate(0, 1, 0))
+		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), name+" is read-only") {
+			t.Errorf("%s: %v", name, err)
+		}
+		if after, _ := os.ReadFile(first); string(after) != string(before) {
+			t.Errorf("%s is read-only, but another certificate was renewed", name)
+		}
+	}
+}
