@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/locks"
 	"dmalloc/message"
 )
@@ -45,8 +46,11 @@ type Lock struct {
 	heap *Heap
 }
 
-// Lock acquires a lock like AcquireLock, and keeps renewing it. ctx limits only the acquisition. It ignores an idempotency key.
+// Lock acquires a lock like AcquireLock, and keeps renewing it. ctx limits only the acquisition. It refuses an idempotency key.
 func (h *Heap) Lock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
+	if err := idempotency.Refuse(caller{h}, "Lock, unlike AcquireLock,"); err != nil {
+		return nil, err
+	}
 	handle, err := locks.Hold(ctx, h.LockClient, name, o)
 	if err != nil {
 		return nil, err

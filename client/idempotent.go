@@ -16,8 +16,8 @@ import (
 // with the same id, even by another process, it is applied once and has the same outcome. Choose the id at random and keep it until
 // the request has succeeded. Malloc then uses only one company, and fails with OutOfMemory if none has enough space.
 //
-// docs/reference/retries.md lists the changes that this covers, and how long the cluster remembers an id. Other changes are
-// applied each time they are called.
+// docs/reference/retries.md lists the changes that this covers, and how long the cluster remembers an id. Other changes fail
+// with InvalidArgument, unless they are safe to repeat.
 func (h *Heap) Idempotent(id message.ClientID) *Heap { return h.IdempotentAttempt(id, Attempt{}) }
 
 // Attempt describes one attempt at a request with an idempotency key.
@@ -133,16 +133,4 @@ func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, 
 		return nil, err
 	}
 	return idempotency.Pin(ctx, caller(f), "caller: "+label, lookUp)
-}
-
-// CanRemember checks that a Heap from Idempotent deduplicates changes of the directory or, if register is set, register writes.
-// InvalidArgument means that the registers are signed.
-func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
-	if err := scope.Refuse(ctx); err != nil {
-		return err
-	}
-	if register && f.h.directory().Settings.Signed {
-		return message.Errorf(message.InvalidArgument, "writes to signed registers do not support idempotency keys, because only the node that signed a write can retry it; nothing was changed; send the request without the key")
-	}
-	return nil
 }

@@ -1,11 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/observe/health"
@@ -37,7 +39,7 @@ const leaderPollInterval = 10 * time.Millisecond
 //
 // If this client runs inside the node that goes down, it cannot observe the outcome, and the result is empty.
 func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (Failover, error) {
-	if err := scope.Refuse(ctx); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(ac.backend, "a failover")); err != nil {
 		return Failover{}, err
 	}
 	f := Failover{TookOver: []Successor{}, WithoutLeader: []message.CompanyID{}}

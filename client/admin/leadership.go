@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -30,7 +31,7 @@ func Rebalance(ctx context.Context, ac AdminClient, company message.CompanyID, n
 
 // lead implements Lead and Rebalance. rebalance only determines the cause that the election history shows.
 func (ac AdminClient) lead(ctx context.Context, company message.CompanyID, node message.NodeID, rebalance bool) error {
-	if err := scope.Refuse(ctx); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(ac.backend, "transferring leadership")); err != nil {
 		return err
 	}
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/sys/wait"
@@ -271,6 +272,10 @@ func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) m
 // If yes is false, Recover changes nothing and returns an InvalidArgument error that says what may be lost. The error is
 // also InvalidArgument if the company still has a majority, and Unavailable if no owner that answers has any of its data.
 func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, yes bool) (Recovery, error) {
+	if err := idempotency.Refuse(ac.backend, "a recovery"); err != nil {
+		return Recovery{}, err
+	}
+
 	// ctx may carry a timeout for each step of the work, rather than for the whole (wait.Step). All requests below share one such
 	// step. The waits for the nodes' work get ctx instead, and start a new step whenever the nodes report progress.
 	step, cancel := wait.Step(ctx)

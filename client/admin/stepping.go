@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/observe/raftlog"
@@ -35,7 +36,7 @@ const lookTimeout = 8 * time.Second
 func (ac AdminClient) StepRaft(
 	ctx context.Context, company message.CompanyID, a stepping.Action,
 ) (steps []stepping.Step, err error) {
-	if err := scope.Refuse(ctx); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(ac.backend, "stepping Raft")); err != nil {
 		return nil, err
 	}
 	if len(a.IDs) > stepping.MaxIDs {

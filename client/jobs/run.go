@@ -1,11 +1,13 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/command/byname"
@@ -41,7 +43,7 @@ func referencesOf(ctx context.Context, inputs []message.JobAddress) (all []messa
 // written anything, the job runs again on another node. If it dies later, RunJob returns Unavailable, and some of the job's
 // writes may have happened. The same is true after Timeout.
 func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error) {
-	if err := scope.Refuse(ctx); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(jc.b, "running a job")); err != nil {
 		return message.JobResult{}, err
 	}
 	var out message.JobResult

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/observe/health"
@@ -162,7 +163,7 @@ func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
 // Forgive makes all nodes discard their evidence against one node. It returns the nodes that did not answer, which keep
 // theirs.
 func (rc RegisterClient) Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error) {
-	if err := scope.Refuse(ctx); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(rc.backend, "forgiving a node")); err != nil {
 		return nil, err
 	}
 	d := rpc.CurrentDirectory(ctx, rc.backend)

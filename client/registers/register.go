@@ -153,10 +153,12 @@ func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, valu
 			"the value for %s is reserved, because it marks an erased register; nothing was changed; write another value", id)
 	}
 
-	// Two cases go to Write despite a key. A value that is too long gets its error there. And a signed tag is certified for one
-	// writer, so a retry by another process could not reuse it.
-	idempotent := rc.backend.Key() != nil && len(value) <= message.MaxData && !rc.backend.Directory().Settings.Signed
-	if idempotent {
+	if rc.backend.Directory().Settings.Signed { // a signed tag is certified for one writer, so another process could not reuse it
+		if err := idempotency.Refuse(rc.backend, "writing a signed register"); err != nil {
+			return message.Tag{}, err
+		}
+	}
+	if rc.backend.Key() != nil && len(value) <= message.MaxData { // Write refuses a value that is too long
 		return rc.writeIdempotent(ctx, id, value)
 	}
 	return Write(ctx, rc, id, value)

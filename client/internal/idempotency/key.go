@@ -54,6 +54,15 @@ func NewID() (id message.ClientID) {
 // Unkeyed returns the Caller for steps that must run again in each attempt.
 func Unkeyed[C Caller](c C) C { return c.WithoutKey().(C) }
 
+// Refuse fails if c has a key. It is for a change that the cluster cannot deduplicate, and whose caller would rely on that.
+func Refuse(c Caller, change string) error {
+	if c.Key() == nil {
+		return nil
+	}
+	return message.Errorf(message.InvalidArgument,
+		"%s does not support idempotency keys, so a retry would be applied again; nothing was changed; send the request without the key", change)
+}
+
 // Subkey starts the next sequential step of a keyed request. It returns a Caller with a client ID that is derived from the key and
 // label, so the step's request numbers do not depend on how many messages other steps sent. If c has no key, Subkey returns c.
 func Subkey[C Caller](c C, label string) C {

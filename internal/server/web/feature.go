@@ -39,9 +39,6 @@ type Heap interface {
 	// Idempotent returns a view of the heap that sends its next request as the first request of the client id. The cluster applies that
 	// request only once, however often it is retried.
 	Idempotent(id message.ClientID, a client.Attempt) Heap
-	// CanRemember fails if the cluster cannot deduplicate keyed changes of the directory or, if register is set, keyed writes of
-	// registers. That is the case with signed registers.
-	CanRemember(ctx context.Context, register bool) error
 	// Pin returns the result of lookUp. On a heap from Idempotent, the cluster stores the first result, and every retry gets that
 	// one. label tells the lookups of one request apart.
 	Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error)

@@ -107,11 +107,6 @@ func (c *Call) bindHeap(arguments []any) (heap Heap, seed []byte, err error) {
 	if err != nil || key == "" {
 		return c.s.cfg.Heap, nil, err
 	}
-	if c.Route.RegisterKey {
-		if err := c.checkRegisterKey(); err != nil {
-			return nil, nil, err
-		}
-	}
 
 	id, err := c.identify(key, arguments)
 	if err != nil {
@@ -131,13 +126,6 @@ func (c *Call) heapWithID(id keyIdentity) (Heap, error) {
 		return nil, err
 	}
 	return c.s.cfg.Heap.Idempotent(message.ClientID(id.Client), attempt), nil
-}
-
-// checkRegisterKey refuses a key for a register write that this cluster would not remember, because the sender relies on it.
-func (c *Call) checkRegisterKey() error {
-	ctx, cancel := c.Context()
-	defer cancel()
-	return c.s.cfg.Heap.CanRemember(ctx, c.Route.RegisterKey)
 }
 
 // Lookups returns the heap for lookups that decide where the request goes, such as that of a name. In a keyed request, this is

@@ -17,8 +17,6 @@ func (h *stubHeap) Pin(_ context.Context, _ string, lookUp func() ([]byte, error
 	return lookUp()
 }
 
-func (h *stubHeap) CanRemember(context.Context, bool) error { return nil }
-
 // WEB10. That a keyed route really deduplicates is tested against a cluster, in package node.
 func TestEveryChangeIsKeyedOrSaysWhyNot(t *testing.T) {
 	s, _ := newServer(t, nil)

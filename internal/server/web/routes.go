@@ -38,11 +38,10 @@ type Route struct {
 	Events       *StreamSchema  // the server-sent events that it can respond with
 	Codes        []message.Code // its errors, besides those of every route
 
-	Keyed       bool   // it takes an Idempotency-Key
-	RegisterKey bool   // the key belongs to a register write; see Heap.CanRemember
-	Basis       bool   // it takes an Idempotency-Basis, so its handler makes the change inside Call.OnBasis
-	Unkeyed     string // why it takes no key, for a method other than GET
-	CheckWith   string // the request that shows whether it was applied, if a retry without a key could apply it twice
+	Keyed     bool   // it takes an Idempotency-Key
+	Basis     bool   // it takes an Idempotency-Basis, so its handler makes the change inside Call.OnBasis
+	Unkeyed   string // why it takes no key, for a method other than GET
+	CheckWith string // the request that shows whether it was applied, if a retry without a key could apply it twice
 
 	Receipts   bool          // its change can have a receipt, as can every change of a versioned resource
 	Ranged     bool          // it supports Range or Content-Range

@@ -112,8 +112,7 @@ type moveResult struct {
 
 var registerCodes = []message.Code{message.NotWritten}
 
-// registerRoutes returns the routes. Keyed means that a route takes an Idempotency-Key, and RegisterKey that the key belongs
-// to a register write.
+// registerRoutes returns the routes. Keyed means that a route takes an Idempotency-Key.
 func registerRoutes() []web.Route {
 	return []web.Route{
 		{
@@ -128,15 +127,14 @@ func registerRoutes() []web.Route {
 			Handler: web.Handle(decodeRegister, readRegister),
 		},
 		{
-			Method:      "POST",
-			Path:        "/write",
-			Name:        "writeRegister",
-			About:       "write a register (linearizable)",
-			Scope:       web.ScopeFull,
-			Role:        message.ReadWrite,
-			Keyed:       true,
-			RegisterKey: true,
-			MaxBody:     web.MaxEscapedBody,
+			Method:  "POST",
+			Path:    "/write",
+			Name:    "writeRegister",
+			About:   "write a register (linearizable)",
+			Scope:   web.ScopeFull,
+			Role:    message.ReadWrite,
+			Keyed:   true,
+			MaxBody: web.MaxEscapedBody,
 			Body: []input.Field{
 				{Name: "addr", Kind: input.Word, Required: true, About: "the register's number"},
 				{Name: "value", Kind: input.Text, Example: `"text"`, About: "the value as UTF-8 text, up to 1 MiB"},
