@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/tables/tablefile"
@@ -38,10 +39,13 @@ const (
 //
 // Put adds each row to the batch of its company. flush hands a full batch to a goroutine, which runs send. Meanwhile the next
 // one is being filled. No key is in two batches, so their order does not matter.
+//
+// Under an idempotency key, each batch has a client ID that is derived from its company and its number. The division of the rows
+// must then depend only on the plan, so the writer keeps the plan's slot map even if keys move.
 type bulkWriter struct {
-	st           *kv.Store
+	st           *kv.Store   // has the idempotency key, if any
 	schema       *kv.Schema  // as of the start of the import
-	routes       *kv.Schema  // the same, but with the newest slot map; only Put uses it
+	routes       *kv.Schema  // the same, but with the slot map by which rows are divided; only Put uses it
 	redirected   atomic.Bool // a batch was sent to the wrong company, so routes is outdated
 	ctx          context.Context
 	batchTimeout time.Duration
@@ -57,26 +61,31 @@ type bulkWriter struct {
 type batch struct {
 	items   []message.Item
 	data    []byte        // the memory of their keys and values
+	number  int           // of the company's batches before this one
 	sending chan struct{} // a semaphore that allows one batch in flight
+}
+
+// batchLimits returns the most keys and bytes of a batch.
+func batchLimits(st *kv.Store) (keys, bytes int) {
+	companies := len(st.Directory().Companies) - 1 // company 0 holds the directory, and no keys
+	return cmp.Or(st.Thresholds().BatchKeys, bulkItems), min(bulkBytes, bulkMemory/companies)
 }
 
 // newBulkWriter returns a writer whose batches may each take up to batchTimeout. It must be closed.
 func newBulkWriter(
-	ctx context.Context, st *kv.Store, s *kv.Schema, batchTimeout time.Duration, out *outcome,
+	ctx context.Context, st *kv.Store, s *kv.Schema, p plan, batchTimeout time.Duration, out *outcome,
 ) *bulkWriter {
-	maxKeys := cmp.Or(st.Thresholds().BatchKeys, bulkItems)
-	companies := len(st.Directory().Companies) - 1 // company 0 holds the directory, and no keys
 	return &bulkWriter{
 		outcome:      out,
 		st:           st,
 		schema:       s,
-		routes:       s,
+		routes:       withSlotsOf(s, &p.Table),
 		ctx:          ctx,
 		batchTimeout: batchTimeout,
 		batches:      map[message.CompanyID]*batch{},
 		overlapping:  make(chan struct{}, maxOverlapping),
-		maxKeys:      maxKeys,
-		maxBytes:     min(bulkBytes, bulkMemory/companies),
+		maxKeys:      p.BatchKeys,
+		maxBytes:     p.BatchBytes,
 	}
 }
 
@@ -93,7 +102,7 @@ func (w *bulkWriter) Put(r tablefile.Row) error {
 
 	// Update the slot map after a redirect. Otherwise every further batch would first go to the wrong company, and so
 	// through two logs.
-	if w.redirected.Load() && w.redirected.Swap(false) { // the Load spares most rows an atomic write
+	if w.redirected.Load() && w.st.Key() == nil && w.redirected.Swap(false) { // the Load spares most rows an atomic write
 		w.routes = withCurrentSlots(w.st, w.routes)
 	}
 	c := w.routes.CompanyOf(item.Key)
@@ -134,6 +143,9 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 	b.items = make([]message.Item, 0, len(items))
 	b.data = make([]byte, 0, min(len(b.data), w.maxBytes))
 
+	st := idempotency.Branch(w.st, "batch", int(c), b.number)
+	b.number++
+
 	slot := w.awaitSlot(b)
 	w.senders.Go(func() {
 		defer func() { <-slot }()
@@ -142,7 +154,7 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 		}
 		ctx, cancel := wait.WithIdleTimeout(w.ctx, w.batchTimeout)
 		defer cancel()
-		if err := w.send(ctx, c, items); err != nil {
+		if err := w.send(ctx, st, c, items); err != nil {
 			w.failure.CompareAndSwap(nil, &err)
 		}
 	})
@@ -167,6 +179,9 @@ func (w *bulkWriter) awaitSlot(b *batch) chan struct{} {
 // countExisting returns how many keys of a batch exist, for Imported.Replaced. A key is in doubt if the company cannot tell
 // whether it exists, because it has moved away or a prepared transaction may have created it. Such a key counts as absent, and
 // gets a check that requires it to be absent. The count is right if the batch is applied together with those checks.
+//
+// A stored redirect names items by their positions, and another attempt may have other keys in doubt. So the check of sets[i] is
+// always checks[i]. The gaps are filled with checks of the marker, which never moves.
 func (w *bulkWriter) countExisting(
 	ctx context.Context,
 	c message.CompanyID,
@@ -185,11 +200,16 @@ func (w *bulkWriter) countExisting(
 
 	rows, err := message.ParseRefreshRows(a.Data, uint64(len(sets)))
 	for _, r := range rows {
-		if r.Version == 0 {
-			checks = append(checks, message.Item{Kind: message.CheckKey, Key: sets[r.Item].Key})
+		if r.Version != 0 {
+			n++
+			continue
 		}
+		for len(checks) <= int(r.Item) {
+			checks = append(checks, w.schema.MarkerCheck())
+		}
+		checks[r.Item] = message.Item{Kind: message.CheckKey, Key: sets[r.Item].Key}
 	}
-	return int64(len(rows) - len(checks)), checks, err
+	return n, checks, err
 }
 
 // send applies a batch in company c. It first counts the keys that exist, and then sends one CHANGE with the SetKey items and
@@ -198,15 +218,15 @@ func (w *bulkWriter) countExisting(
 //
 //   - A key that was counted as absent exists. The batch is counted and sent again.
 //   - Keys have moved. The batch is divided among their new companies.
-func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []message.Item) error {
+func (w *bulkWriter) send(ctx context.Context, st *kv.Store, c message.CompanyID, sets []message.Item) error {
 	existing, checks, err := w.countExisting(ctx, c, sets)
 	if err != nil {
 		return err
 	}
 
 	// The first check makes the batch fail if the table has been dropped or made read-only.
-	items := slices.Concat([]message.Item{w.schema.MarkerCheck()}, checks, sets)
-	a, failed, err := w.st.ChangeChecked(ctx, c, w.schema, items)      // failed is not 0 if a check other than the first has failed
+	items := slices.Concat([]message.Item{w.schema.MarkerCheck()}, sets, checks)
+	a, failed, err := st.ChangeChecked(ctx, c, w.schema, items)        // failed is not 0 if a check other than the first has failed
 	if a != nil && (a.Company != c || a.Status == message.Elsewhere) { // keys have moved, so make Put update its slot map
 		w.redirected.Store(true)
 	}
@@ -217,12 +237,12 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []messa
 		w.written.Add(uint64(len(sets)))
 		w.replaced.Add(existing)
 	case failed != 0: // one of the checks of countExisting has failed, so count again
-		return w.send(ctx, a.Company, sets)
+		return w.send(ctx, st, a.Company, sets)
 	case code == message.Elsewhere && a != nil:
 		return wait.Each(kv.Regroup(a, items), func(p kv.Part) error {
 			// Keep only the SetKey items, because send adds new checks.
 			sets := slices.DeleteFunc(p.Items, func(x message.Item) bool { return !x.Changes() })
-			return w.send(ctx, p.Company, sets)
+			return w.send(ctx, idempotency.Branch(st, "part", int(p.Company)), p.Company, sets)
 		})
 	case code == message.OutOfMemory && a != nil && a.Final == message.NoNode:
 		// The company is full. Otherwise a.Final would name a node whose disk is full, which err already explains.

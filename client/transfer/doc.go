@@ -13,10 +13,11 @@
 //	           failure of the cluster never truncates the output.
 //	TRANSFER2  An import changes nothing, and creates no table, unless the whole file is valid.
 //	TRANSFER3  An import sets each key to what the file says, unconditionally. Repeating it after a failure completes it.
+//	TRANSFER4  All attempts with one idempotency key together write each row at most once.
 //
 // A question is an error for a file that can be read in more than one way. A packed table starts in a single company, and spreads
 // over more as it grows. A stored key is the table's ID, one byte for the key space, and the encoded key. Under an idempotency
-// key, package idempotency stores an import's result in the directory, and Unkeyed returns a client that works without that key.
+// key, package idempotency stores an import's plan and result in the directory, and Unkeyed returns a client without that key.
 //
 // The formats are in internal/core/tables/tablefile. Package client/internal/kv reads the companies (readall.go), and bulk.go sends
 // the batches. Package spool has the external sort and the temporary files, whose disk space a spool.Account limits on a node.

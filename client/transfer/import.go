@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -74,8 +75,8 @@ type Imported struct {
 //
 // It checks the whole file first, through a temporary file, and changes nothing if a row is invalid. The writes are not one
 // transaction: after a failure, at least the returned number of keys have been written, and importing the file again completes the
-// rest. Under an idempotency key (client.Heap.Idempotent), repeating an import that has succeeded changes nothing. TooOld
-// means that a restore or a recovery has stopped the import, or has followed the one that is repeated.
+// rest. Under an idempotency key (client.Heap.Idempotent), a repetition writes only the rows that no earlier attempt has written.
+// TooOld means that a restore or a recovery has stopped the import, or that the repetition cannot tell which rows those are.
 //
 // ImportTable refuses a transaction or a snapshot.
 func (tc TransferClient) ImportTable(
@@ -145,7 +146,7 @@ func (tc TransferClient) ImportTable(
 //  2. check reads the whole file, and puts the encoded rows into sorter. If it ends with a Question, checkWithAnswers adds the
 //     answer to file, and checks again from the beginning.
 //  3. prepare creates the table if necessary. Nothing is changed in the cluster before this step.
-//  4. write (write.go) sends the rows of sorter to the cluster.
+//  4. write (write.go) sends the rows of sorter to the cluster, as makePlan (plan.go) decides.
 //
 // run performs steps 2 to 4. Under an idempotency key, runIdempotent first looks for the result of an earlier attempt.
 type importer struct {
@@ -156,6 +157,7 @@ type importer struct {
 	file    tablefile.Options // how to read the file: the user's options, and the answers to questions so far
 	source  source            // the input, which its method pass reads from the beginning as often as needed
 
+	keyed      *kv.Store          // has the import's idempotency key; nil if there is none
 	schema     *kv.Schema         // nil until the table exists
 	definition message.Table      // of the table to create
 	planned    *message.Directory // the directory that schema was taken from; it tells which restores preceded the import
@@ -165,7 +167,8 @@ type importer struct {
 	sorter    spool.Sorter // holds the encoded rows
 	rows      uint64       // the number of distinct keys in sorter
 	stored    uint64       // about how many bytes of the heap the rows will take
-	deadlines bool         // some row had a deadline in the future when it was checked
+	deadlines bool         // some row has a deadline
+	rowsHash  []byte       // of the sorted rows; only under an idempotency key
 	result    Imported
 }
 
@@ -185,8 +188,8 @@ func (r recorded) imported() Imported {
 }
 
 // runIdempotent performs an import that has an idempotency key. It returns the recorded result of an earlier attempt if there is
-// one, and otherwise runs the import and records its result. Only a success is recorded, so a retry after a failure writes all
-// rows again.
+// one, and otherwise runs the import and records its result. Only a success is recorded. A retry after a failure sends all
+// rows again, and the companies recognize those that they have written.
 func (im *importer) runIdempotent(r io.Reader) (Imported, error) {
 	// The result is recorded under the table's name and the file's hash.
 	sum := sha256.New()
@@ -215,7 +218,11 @@ func (im *importer) runIdempotent(r io.Reader) (Imported, error) {
 		return result.imported(), err
 	}
 
+	im.keyed = keyed
 	if err := im.findTable(); err != nil {
+		return Imported{}, err
+	}
+	if err := im.refuseIfDropped(); err != nil {
 		return Imported{}, err
 	}
 	result.Imported, err = im.run()
@@ -279,14 +286,14 @@ func (im *importer) run() (Imported, error) {
 		return Imported{}, im.unchanged(err)
 	}
 
-	// Every attempt repeats the writes (TRANSFER3), so they do not use the idempotency key.
+	// Creating and spreading the table are safe to repeat, so they do not use the idempotency key.
 	im.store = idempotency.Unkeyed(im.store)
 	if err := im.prepare(); err != nil {
 		return Imported{}, err
 	}
 
 	err := im.write()
-	if message.CodeOf(err) == message.TooOld { // a restore or a recovery may have removed the rows
+	if message.CodeOf(err) == message.TooOld { // the number of rows that remain written is unknown
 		return Imported{}, err
 	}
 	if err != nil {
@@ -355,7 +362,6 @@ func (im *importer) check() error {
 
 	var head []byte
 	var size uint64
-	now := time.Now().UnixMilli()
 	report, err := file.Read(schema, func(r tablefile.Row) error {
 		if r.Deadline > message.LastDeadline {
 			lastYear := time.UnixMilli(message.LastDeadline).UTC().Year() - 1
@@ -375,7 +381,7 @@ func (im *importer) check() error {
 		}
 
 		im.stored += company.StoredSize(r.Key, uint64(len(r.Value))) + message.TableID
-		im.deadlines = im.deadlines || r.Deadline > now
+		im.deadlines = im.deadlines || r.Deadline != 0
 		head = appendHead(head[:0], r) // the deadline and the position in the file, which sortedRow decodes again
 		return im.sorter.Add(r.Key, head, r.Value)
 	})
@@ -422,7 +428,15 @@ func (im *importer) findDuplicates(file *tablefile.File, key tables.Key) error {
 
 	im.options.Progress("looking for duplicate keys")
 	// The sorter returns the rows in key order, so those with the same key follow each other.
+	sum := sha256.New()
+	var lengths []byte
 	err := im.sorter.Each(func(k, value []byte) error {
+		if im.keyed != nil {
+			lengths = binary.AppendUvarint(binary.AppendUvarint(lengths[:0], uint64(len(k))), uint64(len(value)))
+			sum.Write(lengths)
+			sum.Write(k)
+			sum.Write(value)
+		}
 		switch r := sortedRow(k, value); {
 		case im.rows == 0 || !bytes.Equal(k, previous.Key): // a new key
 			previous.Key = append(previous.Key[:0], k...)
@@ -437,6 +451,7 @@ func (im *importer) findDuplicates(file *tablefile.File, key tables.Key) error {
 		}
 		return nil
 	})
+	im.rowsHash = sum.Sum(nil)
 	if err != nil || originalLine == 0 {
 		return err
 	}

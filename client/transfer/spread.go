@@ -42,11 +42,16 @@ func withCurrentSlots(st *kv.Store, s *kv.Schema) *kv.Schema {
 	if err != nil || now.ID != s.ID {
 		return s
 	}
+	return withSlotsOf(s, &now.Table)
+}
+
+// withSlotsOf returns s with the slot map of another definition of its table.
+func withSlotsOf(s *kv.Schema, t *message.Table) *kv.Schema {
 	next := *s
 	// These four fields say where the table's slots are.
-	next.Span = now.Span
-	next.Slots = now.Slots
-	next.Move = now.Move
-	next.Moves = now.Moves
+	next.Span = t.Span
+	next.Slots = t.Slots
+	next.Move = t.Move
+	next.Moves = t.Moves
 	return &next
 }

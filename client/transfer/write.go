@@ -8,9 +8,9 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"dmalloc/client/documents"
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/tables/tablefile"
@@ -46,24 +46,28 @@ func (o *outcome) err() error {
 
 // write sends the sorted rows to the cluster.
 func (im *importer) write() error {
+	plan, st, err := im.makePlan()
+	if err != nil {
+		return err
+	}
+
 	var w rowWriter
 	var out outcome
 	if im.schema.Pager != nil { // only a namespace has a pager
 		w = &documentWriter{
 			outcome: &out,
 			im:      im,
-			client:  documents.Derive(im.documents, im.store), // works through im.store, which has no idempotency key
+			st:      st,
 			slots:   make(chan struct{}, documentSlots),
 		}
 	} else {
-		w = newBulkWriter(im.ctx, im.store, im.schema, im.options.Timeout, &out)
+		w = newBulkWriter(im.ctx, st, im.schema, plan, im.options.Timeout, &out)
 	}
 
 	var p pacer                                              // counts the rows, and says when a report of progress is due
 	var previous []byte                                      // the last key, in a content-addressed table
 	stored := append([]byte(im.schema.Prefix), kv.SpaceKeys) // a buffer for the stored form of each key
-	now := time.Now().UnixMilli()
-	err := im.sorter.Each(func(key, value []byte) error {
+	err = im.sorter.Each(func(key, value []byte) error {
 		if im.schema.KeyCodec.Content { // in a content-addressed table, equal keys mean equal rows, which are written once
 			if bytes.Equal(key, previous) {
 				return nil
@@ -80,10 +84,7 @@ func (im *importer) write() error {
 		// Put the table's ID and the key space in front of the key.
 		stored = append(stored[:message.TableID+1], key...)
 		r := sortedRow(stored, value)
-		// Skip the rows that have expired. If im.deadlines is false, every deadline was in the past when the file was checked, so
-		// nobody has asked whether the cluster supports expiry. Such rows stay expired even if the clock has been set back since.
-		expired := r.Deadline != 0 && (r.Deadline <= now || !im.deadlines)
-		if expired {
+		if r.Deadline != 0 && r.Deadline <= plan.NowMS {
 			im.result.Expired++
 			return nil
 		}
@@ -125,20 +126,42 @@ func (im *importer) incomplete(err error) error {
 
 // documentWriter is the rowWriter of a namespace.
 type documentWriter struct {
-	im     *importer
-	client documents.DocumentClient
-	slots  chan struct{}
-	puts   sync.WaitGroup
+	im    *importer
+	st    *kv.Store // has the idempotency key, if any
+	lanes []lane
+	rows  int // the number of calls of Put so far
+	slots chan struct{}
+	puts  sync.WaitGroup
 	*outcome
 }
 
-// Put waits for enough slots, and starts to store a document.
+// lane puts one document at a time. Under an idempotency key it numbers its requests, so each attempt must give it the same
+// documents in the same order. A client ID for each document would displace the stored replies of other clients much sooner.
+type lane struct {
+	client documents.DocumentClient
+	busy   chan struct{} // a semaphore
+}
+
+// nextLane returns the lane of the next document. The lanes take turns.
+func (w *documentWriter) nextLane() lane {
+	i := w.rows % documentSlots
+	w.rows++
+	if i == len(w.lanes) {
+		client := documents.Derive(w.im.documents, idempotency.Branch(w.st, "lane", i))
+		w.lanes = append(w.lanes, lane{client, make(chan struct{}, 1)})
+	}
+	return w.lanes[i]
+}
+
+// Put waits for a lane and enough slots, and starts to store a document.
 func (w *documentWriter) Put(r tablefile.Row) error {
+	lane := w.nextLane()
+	lane.busy <- struct{}{}
 	need := min(1+len(r.Value)/slotBytes, documentSlots)
 	for range need {
 		w.slots <- struct{}{}
 	}
-	// The two early returns keep their slots. That does no harm, because write calls Put no more after an error.
+	// The two early returns keep their lane and slots. That does no harm, because write calls Put no more after an error.
 	if err := w.err(); err != nil {
 		return err
 	}
@@ -151,7 +174,7 @@ func (w *documentWriter) Put(r tablefile.Row) error {
 	w.puts.Go(func() {
 		ctx, cancel := w.im.step()
 		defer cancel()
-		if err := w.put(ctx, key, d); err != nil {
+		if err := w.put(ctx, &lane.client, key, d); err != nil {
 			w.failure.CompareAndSwap(nil, &err)
 		} else {
 			w.written.Add(1)
@@ -159,17 +182,18 @@ func (w *documentWriter) Put(r tablefile.Row) error {
 		for range need {
 			<-w.slots
 		}
+		<-lane.busy // only after a failure is recorded, because a later put would take the failed one's request numbers
 	})
 	return nil
 }
 
 // put stores a document, and counts it if it replaces another.
-func (w *documentWriter) put(ctx context.Context, key []byte, d *document.Document) error {
+func (w *documentWriter) put(ctx context.Context, client *documents.DocumentClient, key []byte, d *document.Document) error {
 	old, err := w.im.store.ReadKey(ctx, w.im.schema.CompanyOf(key), key) // only to see whether the document exists
 	if err != nil {
 		return err
 	}
-	_, err = w.client.PutDocument(ctx, w.im.name+"/"+d.ID, d, kv.AnyVersion)
+	_, err = client.PutDocument(ctx, w.im.name+"/"+d.ID, d, kv.AnyVersion)
 	if err == nil && old.Version != 0 {
 		w.replaced.Add(1)
 	}
