@@ -30,7 +30,7 @@ import (
 //	TABLE/keys/SHA-256 of the value ──▶ manifest       written when all chunks are stored
 //
 // Uploads never share chunks, so deleting a value needs no reference counts. A failed upload can leave only chunks, which
-// TableTidy collects.
+// a Sweeper collects.
 //
 // TableLoad stores a value of any size, and calls putChunked for a large one. TableSend reads it back, with copyChunks.
 
@@ -222,7 +222,7 @@ func putChunked(
 		return row, err
 	}
 
-	// Step 5 runs on return. Its errors are ignored, because TableTidy collects what is left.
+	// Step 5 runs on return. Its errors are ignored, because a Sweeper collects what is left.
 	var stored []byte  // the value's stored key; nil until step 1 is complete
 	var chunkErr error // why a chunk could not be stored
 	probes := probes{}
@@ -364,7 +364,7 @@ func replaceIncomplete(
 		return version, err
 	}
 
-	repaired, err := st.Put(ctx, s, stored, m.encode(), k.Kind, k.Version) // TableTidy collects the remaining old chunks
+	repaired, err := st.Put(ctx, s, stored, m.encode(), k.Kind, k.Version) // a Sweeper collects the remaining old chunks
 	if message.CodeOf(err) == message.Conflict {                           // another client has removed or repaired it
 		return version, nil
 	}

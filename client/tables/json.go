@@ -264,7 +264,7 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 // TableRemove deletes a key if it meets the condition ifVersion. It fails with Missing if the key does not exist.
 //
 // The chunks of a large value are deleted after its key. If that fails, the error says that the value was removed, and
-// [TableClient.TableTidy] deletes the rest.
+// the nodes delete the rest later.
 func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVersion uint64) error {
 	if ifVersion == kv.ExistingVersion { // a removal always requires that the key exists
 		ifVersion = kv.AnyVersion
@@ -363,7 +363,7 @@ func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key st
 // afterRemoval converts the error of deleting a value's chunks, after its key was deleted, to the error of the whole removal.
 // The original error describes only one chunk: it would claim that nothing was changed, or make the caller remove the key again.
 func afterRemoval(err error) error {
-	const state = "the value was removed, but some of its chunks may use space until `kv gc` deletes them"
+	const state = "the value was removed, but some of its chunks may use space until the nodes or `kv gc` delete them"
 	switch code := message.CodeOf(err); {
 	case err == nil, code == message.Missing: // a dropped table's chunks are deleted with it
 		return nil

@@ -80,7 +80,7 @@ func refuseChunked(s *kv.Schema, x message.Row) error {
 }
 
 // chunkCleanup reads the manifests of the chunked values among rows. It returns a function that deletes the chunks of those that
-// have been removed since. TableTidy collects what a failure leaves.
+// have been removed since. A Sweeper collects what a failure leaves.
 func chunkCleanup(ctx context.Context, st *kv.Store, s *kv.Schema, rows []message.Row) (func() error, error) {
 	manifests := map[string]manifest{}
 	for _, x := range rows {

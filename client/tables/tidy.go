@@ -3,6 +3,7 @@ package tables
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -12,7 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the garbage collection of chunks (TableTidy), and the check with which an upload protects itself against it.
+// This file has the garbage collection of chunks, and the check with which an upload protects itself against it. The nodes collect
+// with a Sweeper, and a user with TableTidy. They differ only in which uploads they consider abandoned.
 //
 // An upload stores a large value as chunks, and then a manifest that refers to them. It can lose chunks while it runs: to a
 // restore, a recovery, or a TableTidy that considers it abandoned. Each of these changes the version of the first chunk that the
@@ -96,7 +98,7 @@ func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored 
 }
 
 // TableTidy garbage-collects the chunks of failed uploads that started more than an hour ago. It returns the number of chunks
-// that it deleted. Such an upload fails with Conflict if it is still running.
+// that it deleted. Such an upload fails with Conflict if it is still running. The nodes also collect such chunks by themselves.
 func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int, err error) {
 	ctx = multistep.Begin(ctx)
 	st := tc.store
@@ -106,37 +108,97 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 			return err
 		}
 
-		// Change the version of each upload's first chunk, which is always one of its probes. An upload that is still
-		// running then fails its check.
-		for _, chunk := range chunks {
-			index := binary.BigEndian.Uint32(chunk.Key[len(chunk.Key)-4:]) // chunkKey ends with the index
-			if index != 0 {
-				continue
-			}
-			if err := touch(ctx, st, s, chunk.Key); err != nil {
-				return err
-			}
-		}
-
-		// An upload may have stored its manifest and passed its last check before the versions changed. Its chunks must stay, so
-		// look for manifests again.
-		chunks, err = unreferenced(ctx, st, s, chunks)
-		if err != nil {
-			return err
-		}
-
-		for _, chunk := range chunks {
-			if _, err := st.Put(ctx, s, chunk.Key, nil, 0, kv.AnyVersion); err != nil { // a nil value deletes the key
-				return err
-			}
-			removed++
-		}
-		return nil
+		n, err := collect(ctx, st, s, chunks)
+		removed += n // WithTable may run this function twice
+		return err
 	})
 	if removed > 0 {
 		err = multistep.Interrupted(err, "some of the chunks were deleted")
 	}
 	return removed, err
+}
+
+// Sweeper collects the chunks of failed uploads and removals without being asked. The zero value is ready to use.
+//
+// Unlike TableTidy, it does not judge an upload by the time in its ID, so neither a slow upload nor a wrong clock makes one fail.
+// An upload counts as failed if it has no manifest, and has stored no chunk since the previous sweep.
+type Sweeper struct {
+	seen map[string]chunkCounts // by table ID, as of the previous sweep
+}
+
+// chunkCounts has the number of chunks of each upload that has no manifest.
+type chunkCounts map[[uploadIDSize]byte]int
+
+// SweepInterval is the least time between two sweeps, and so the time for which an upload may stall.
+const SweepInterval = abandonedUploadAge
+
+// Sweep visits the content-addressed tables of d, and returns the number of chunks that it has deleted.
+func (w *Sweeper) Sweep(ctx context.Context, tc *TableClient, d *message.Directory) (removed int, err error) {
+	before := w.seen
+	w.seen = map[string]chunkCounts{}
+	for _, t := range d.Tables {
+		if t.Key != "content" {
+			continue
+		}
+		ctx := multistep.Begin(ctx)
+		err = errors.Join(err, tc.store.WithTable(ctx, t.Name, func(s *kv.Schema) error {
+			chunks, err := scanRange(ctx, tc.store, s, s.SpaceRange(kv.SpaceChunks), func(message.Row) bool { return true })
+			if err == nil {
+				chunks, err = unreferenced(ctx, tc.store, s, chunks)
+			}
+			if err != nil {
+				return err
+			}
+
+			counts := chunkCounts{}
+			for _, chunk := range chunks {
+				counts[uploadOf(s, chunk)]++
+			}
+			w.seen[s.ID] = counts
+			isActive := func(chunk message.Row) bool {
+				upload := uploadOf(s, chunk)
+				return counts[upload] > before[s.ID][upload]
+			}
+			n, err := collect(ctx, tc.store, s, slices.DeleteFunc(chunks, isActive))
+			removed += n
+			return err
+		}))
+	}
+	return removed, err
+}
+
+func uploadOf(s *kv.Schema, chunk message.Row) [uploadIDSize]byte {
+	return [uploadIDSize]byte(chunk.Key[len(s.Prefix)+1:])
+}
+
+// collect deletes chunks that had no manifest, unless their upload completes first.
+func collect(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []message.Row) (removed int, err error) {
+	// Change the version of each upload's first chunk, which is always one of its probes. An upload that is still
+	// running then fails its check.
+	for _, chunk := range chunks {
+		index := binary.BigEndian.Uint32(chunk.Key[len(chunk.Key)-4:]) // chunkKey ends with the index
+		if index != 0 {
+			continue
+		}
+		if err := touch(ctx, st, s, chunk.Key); err != nil {
+			return removed, err
+		}
+	}
+
+	// An upload may have stored its manifest and passed its last check before the versions changed. Its chunks must stay, so
+	// look for manifests again.
+	chunks, err = unreferenced(ctx, st, s, chunks)
+	if err != nil {
+		return removed, err
+	}
+
+	for _, chunk := range chunks {
+		if _, err := st.Put(ctx, s, chunk.Key, nil, 0, kv.AnyVersion); err != nil { // a nil value deletes the key
+			return removed, err
+		}
+		removed++
+	}
+	return removed, nil
 }
 
 // abandonedChunks returns the chunks of uploads that are older than abandonedUploadAge and have no manifest.
@@ -184,10 +246,7 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 		}
 	}
 
-	isUsed := func(chunk message.Row) bool {
-		uploadID := [uploadIDSize]byte(chunk.Key[len(s.Prefix)+1:])
-		return used[uploadID]
-	}
+	isUsed := func(chunk message.Row) bool { return used[uploadOf(s, chunk)] }
 	return slices.DeleteFunc(chunks, isUsed), nil
 }
 

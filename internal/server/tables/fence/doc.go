@@ -20,7 +20,8 @@
 //	FENCE6  A leader whose company has marked a table as dropped finishes the drop, unless the client does.
 //	FENCE7  The leader of a recovered or restored company deletes the keys of tables that no longer exist, and no others.
 //	FENCE8  A leader whose company's read-only marker disagrees with a namespace's pager corrects it, unless the client does.
+//	FENCE9  The directory's leader deletes the chunks of content-addressed tables that belong to no value and no active upload.
 //
-// Checking a put or a get allocates nothing. One goroutine searches for unfinished work, and each piece of such work and each
-// running repair has another. Next: package plan, the client's part of FENCE1, and package slots.
+// Checking a put or a get allocates nothing. One goroutine searches for unfinished work, and one for unused chunks. Each piece of
+// work and each running repair has another. Next: package plan, the client's part of FENCE1, and package slots.
 package fence

@@ -44,6 +44,7 @@ func (g *Guard) finishAbandoned() {
 	ctx := wait.WithStepTimeout(g.host.Context(), service.QueryTimeout)
 	var workers sync.WaitGroup
 	defer workers.Wait()
+	workers.Go(g.sweepChunks)
 
 	var suspected map[unfinished]bool // the result of the previous search
 	running := map[unfinished]bool{}
