@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
@@ -121,6 +122,36 @@ func TestTransactOnADroppedTable(t *testing.T) {
 		makeTable(ctx, t, h, "t")
 		_, _, err := stale.Transact(ctx, tx)
 		check(t, err)
+	})
+}
+
+// Once the directory has forgotten a namespace, a new one of that name may place a document in another company.
+func TestForgottenNamespaceHasGreaterRevisions(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, h := t.Context(), testcluster.New(t, 1, testcluster.Companies(2)).Heap()
+		edit := func(id int) uint64 {
+			return ok(h.EditDocument(ctx, fmt.Sprint("n/", id), fixture.Insertion("", "text"), client.AnyVersion))(t).Rev
+		}
+		ok(h.MakeNamespace(ctx, "n", message.Pager{}))(t)
+		var last uint64
+		for range 4 * message.MaxTables { // more log entries than the drops below add to the other company
+			last = edit(0)
+		}
+		check(t, h.DropNamespace(ctx, "n"))
+		for i := range message.MaxTables {
+			ok(h.MakeNamespace(ctx, fmt.Sprint("other", i), message.Pager{}))(t)
+			check(t, h.DropNamespace(ctx, fmt.Sprint("other", i)))
+		}
+		if former := ok(h.Decided(ctx))(t).Former; former[0].Name == "n" {
+			t.Fatal("the directory still remembers the namespace")
+		}
+
+		ok(h.MakeNamespace(ctx, "n", message.Pager{}))(t)
+		for id := range 16 {
+			if rev := edit(id); rev <= last {
+				t.Fatalf("document %d has rev %d, but the dropped namespace had reached %d", id, rev, last)
+			}
+		}
 	})
 }
 

@@ -210,7 +210,7 @@ func documentRoutes() []web.Route {
 				{
 					Name:  "changes_id",
 					Kind:  input.Text,
-					About: "a random string of up to 64 bytes. A retry with the same value is applied only once",
+					About: "a random string of up to 64 bytes that identifies the edit in events. To retry safely, send an Idempotency-Key",
 				},
 			},
 			Status:  http.StatusOK,
