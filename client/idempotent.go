@@ -14,7 +14,7 @@ import (
 
 // Idempotent returns a Heap for a single request that changes something, with id as its idempotency key. If the request is repeated
 // with the same id, even by another process, it is applied once and has the same outcome. Choose the id at random and keep it until
-// the request has succeeded. Malloc then uses only one company, and fails with OutOfMemory if none has enough space.
+// the request has succeeded.
 //
 // docs/reference/retries.md lists the changes that this covers, and how long the cluster remembers an id. Other changes fail
 // with InvalidArgument, unless they are safe to repeat.
