@@ -270,7 +270,12 @@ func checkRestorable(d *message.Directory, id string) error {
 
 // keepLocks adds the locks that are held to the plan. Their holders learn of the restore only at their next renewal, so nobody else
 // may get them meanwhile. The companies are frozen, except for those that have failed to start.
-func (sc SnapshotClient) keepLocks(ctx context.Context, d *message.Directory, failed []message.CompanyID, plan *message.Restore) (err error) {
+func (sc SnapshotClient) keepLocks(
+	ctx context.Context,
+	d *message.Directory,
+	failed []message.CompanyID,
+	plan *message.Restore,
+) (err error) {
 	if !directory.KeepsLocks(d) {
 		return nil
 	}
