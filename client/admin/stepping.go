@@ -315,7 +315,7 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 
 	after, err := s.ask(ctx, m.To, stepping.Request{Do: stepping.Await, About: m, Count: before.Arrived})
 	if s.epoch != 0 { // the membership is changing, so the leader may react to the progress of a learner
-		_ = s.askAll(ctx, s.nodes(), stepping.Look)
+		s.awaitReaction(ctx, after)
 	}
 	s.number(ctx)
 
@@ -325,4 +325,29 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 		step.Text = "has not got it in time; the network has lost or delayed it"
 	}
 	return step, err
+}
+
+// promotionWait is how long a step waits for the leader to promote a learner that has caught up.
+const promotionWait = 4 * time.Second
+
+// awaitReaction lets the leader react to the new state of a replica. The leader asks a learner for its progress outside Raft, which
+// can fail on a busy machine. The promotion would then appear between two steps, and `raft step all` would deliver it unseen.
+func (s *stepper) awaitReaction(ctx context.Context, receiver stepping.Replica) {
+	patience, cancel := wait.Within(ctx, promotionWait)
+	defer cancel()
+	for {
+		_ = s.askAll(ctx, s.nodes(), stepping.Look)
+		if !s.owesPromotion(receiver) || !wait.Sleep(patience, leaderPollInterval) {
+			return
+		}
+	}
+}
+
+// owesPromotion reports whether r is a learner that has its leader's whole log, and knows that it is committed.
+func (s *stepper) owesPromotion(r stepping.Replica) bool {
+	if r.Role != raftlog.Learner || r.Leader == nil {
+		return false
+	}
+	leader := s.replicas[*r.Leader]
+	return leader.Role == raftlog.Leader && leader.Last == r.Commit
 }
