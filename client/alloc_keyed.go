@@ -39,6 +39,9 @@ func (h *Heap) excludeNewCompanies(ctx context.Context, label string, tried map[
 
 // spanPlan is what the directory stores for one try at a keyed spanning allocation.
 type spanPlan struct {
+	// Client sends the try's messages. It is random, because the companies may keep their replies for longer than the directory
+	// keeps the plan, and those replies must not answer for a new one.
+	Client message.ClientID
 	Blocks []message.Block
 	Made   time.Time
 }
@@ -47,17 +50,18 @@ type spanPlan struct {
 // Each try has a client ID of its own, so a repetition replays the failed tries from the stored replies, and then reaches the last.
 func (h *Heap) mallocSpanningKeyed(ctx context.Context, label string, size uint64, o MallocOptions) (message.Allocation, error) {
 	for try := 0; ; try++ {
-		k := idempotency.Branch(caller{h}, label, try).h
-		a, again, err := k.trySpanningKeyed(ctx, size, o)
+		a, again, err := h.trySpanningKeyed(ctx, fmt.Sprint(label, " try ", try), size, o)
 		if !again || try >= lastSpanningTry {
 			return a, err
 		}
 	}
 }
 
-// trySpanningKeyed makes one try, whose client ID is that of h. again reports that no repetition of this try can allocate.
-func (h *Heap) trySpanningKeyed(ctx context.Context, size uint64, o MallocOptions) (a message.Allocation, again bool, err error) {
-	plan, err := idempotency.PinLookup(ctx, caller{h}, "blocks", func() (spanPlan, *message.Company, error) {
+// trySpanningKeyed makes one try. again reports that no repetition of this try can allocate.
+func (h *Heap) trySpanningKeyed(
+	ctx context.Context, label string, size uint64, o MallocOptions,
+) (a message.Allocation, again bool, err error) {
+	plan, err := idempotency.PinLookup(ctx, caller{h}, label, func() (spanPlan, *message.Company, error) {
 		base := h.unkeyed() // it has the real estimates of free space
 		d, err := h.readDirectory(ctx)
 		if err == nil {
@@ -70,12 +74,13 @@ func (h *Heap) trySpanningKeyed(ctx context.Context, size uint64, o MallocOption
 		if err != nil {
 			return spanPlan{}, nil, err
 		}
-		return spanPlan{blocks, time.Now()}, d.Company(blocks[0].Company), nil
+		return spanPlan{idempotency.NewID(), blocks, time.Now()}, d.Company(blocks[0].Company), nil
 	})
 	if err != nil {
 		return a, false, err
 	}
 
+	h = h.Idempotent(plan.Client)
 	home := plan.Blocks[0].Company
 	if len(plan.Blocks) == 1 { // the company is new, or has regained space since its refusal
 		a, err = h.mallocAt(ctx, home, size, o)

@@ -119,24 +119,39 @@ func TestKeyedSpanningMallocsOverlap(t *testing.T) {
 	})
 }
 
-// The attempts keep a stored reply to RESERVE alive for longer than the home remembers that it has aborted their transaction.
+// The attempts keep the stored replies to RESERVE alive for longer than the home remembers that it has aborted their transaction.
+// A clock advances only with its log, so a busy directory has forgotten the plan by then, and an idle one has not.
 func TestKeyedSpanningMallocOutlastsItsAbort(t *testing.T) {
-	testcluster.Run(t, func(t *testing.T) {
-		s, key := newKeyedSpan(t), newSpanKey()
-		for range 2 {
-			reserves := map[message.CompanyID]bool{}
-			if !s.interrupt(key, func(m *message.Message) bool {
-				if m.Op == message.RESERVE {
-					reserves[m.Company] = true
-				}
-				return m.Op == message.RESERVE && len(reserves) == 2
-			}) {
-				t.Fatal("the attempt was not interrupted")
+	for _, directory := range []string{"busy", "idle"} {
+		testcluster.Subtest(t, directory+" directory", func(t *testing.T) {
+			s, key := newKeyedSpan(t), newSpanKey()
+			var clocks []message.Addr
+			for c := range message.CompanyID(3) {
+				x := testcluster.Must[message.Allocation](t)(s.Heap().MallocIn(t.Context(), c+1, 1, "clock"+c.String()))
+				clocks = append(clocks, x.Address)
 			}
-			time.Sleep(message.ClientExpiry * 3 / 5)
-		}
-		s.finish(key)
-	})
+			for range 2 {
+				var reserves atomic.Int64
+				if !s.interrupt(key, func(m *message.Message) bool { return m.Op == message.RESERVE && reserves.Add(1) == 2 }) {
+					t.Fatal("the attempt was not interrupted")
+				}
+				for range message.ClientExpiry * 3 / 5 / time.Minute {
+					time.Sleep(time.Minute)
+					for _, a := range clocks {
+						testcluster.Must[uint64](t)(s.Heap().WriteAt(t.Context(), []byte{1}, a))
+					}
+					if directory == "busy" { // a keyed Pin is a log entry there
+						nothing := func() ([]byte, error) { return nil, nil }
+						testcluster.Must[[]byte](t)(s.Heap().Idempotent(newSpanKey()).Pin(t.Context(), "clock", nothing))
+					}
+				}
+			}
+			if err := s.Heap().FreeBatch(t.Context(), clocks); err != nil {
+				t.Fatal(err)
+			}
+			s.finish(key)
+		})
+	}
 }
 
 func TestKeyedSpanningMallocIgnoresANewCompany(t *testing.T) {
