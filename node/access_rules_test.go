@@ -56,6 +56,8 @@ var oneWrite = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: 
 var messagesWithArguments = []classifiedMessage{
 	{"a transaction that writes", writer, message.Message{Op: message.CHANGE, Data: oneWrite}},
 	{"preparing a write", writer, message.Message{Op: message.PREPARE, Data: oneWrite}},
+	{"a read that pauses registers", admin, message.Message{Op: message.REGGET, Token: 1}},
+	{"a listing that pauses registers", admin, message.Message{Op: message.REGLIST, Token: 1}},
 	{"aborting an allocation", writer, message.Message{Op: message.ABORT, Address: message.HeapBase}},
 	{"finishing a free", writer, message.Message{Op: message.FINISH, Address: message.HeapBase}},
 	{"starting mapd", writer, message.Message{Op: message.MAPD, Value: message.MapdStart}},
