@@ -280,7 +280,7 @@ func write(c *web.Call) error {
 //
 // A retry of a keyed request must get the stored result of its first attempt, even if the allocation has been freed since. A new
 // lookup would then fail before the retry reaches the company. So a keyed request does one of two things:
-//   - If it has a numeric address and its write is atomic, it skips the lookup.
+//   - If it has a numeric address or a handle, and its write is atomic, it skips the lookup.
 //   - Otherwise it pins the lookups: the cluster stores their results under the key, and a retry gets those.
 func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) {
 	key, err := c.IdempotencyKey()
@@ -291,6 +291,11 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 		ranges := c.R.Header.Values("Content-Range")
 		a, err = message.ParseAddr(c.Vars[0])
 		atomic := len(ranges) == 0 && c.R.ContentLength <= message.MaxAtomic
+		if atomic && message.IsHandle(c.Vars[0]) { // resolving it takes no lookup
+			if a, err = c.ResolveAddress(c.Vars[0]); err != nil {
+				return 0, x, err
+			}
+		}
 		if err == nil && atomic {
 			// The heap itself checks that such a write fits, so return a placeholder into which any of them fits.
 			return a, message.Allocation{Address: a, Size: message.MaxAtomic}, nil
