@@ -69,7 +69,7 @@ func TestRestoreErasesLaterRegisters(t *testing.T) {
 
 // Every kind of write must exceed the tag of the erasure, and the retry of the restore must not erase the register again.
 func TestErasedRegistersCanBeWritten(t *testing.T) {
-	withEachKindOfRegister(t, func(t *testing.T, c *testcluster.Cluster, _ bool) {
+	withEachKindOfRegister(t, func(t *testing.T, c *testcluster.Cluster, signed bool) {
 		h, ctx := c.Dial(0).Heap, testContext(t)
 		empty := ok(h.Snap(ctx, ""))(t).ID
 		values{1: "later", 2: "later"}.write(ctx, t, h)
@@ -77,7 +77,11 @@ func TestErasedRegistersCanBeWritten(t *testing.T) {
 		expectNoValue(t, h, 1, 2)
 
 		values{1: "again", 3: "first"}.write(ctx, t, h)
-		ok(h.Idempotent(message.ClientID{2}).WriteRegister(ctx, 2, []byte("keyed")))(t)
+		keyed := h.Idempotent(message.ClientID{2})
+		if signed { // signed registers take no idempotency key
+			keyed = h
+		}
+		ok(keyed.WriteRegister(ctx, 2, []byte("keyed")))(t)
 		ok(h.Idempotent(message.ClientID{1}).Restore(ctx, empty))(t)
 		if _, err := h.WriteRegister(ctx, 1, []byte(registers.Tombstone)); message.CodeOf(err) != message.InvalidArgument {
 			t.Errorf("writing the tombstone: %v, want invalid_argument", err)

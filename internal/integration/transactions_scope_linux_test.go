@@ -32,7 +32,7 @@ var (
 		client.Heap.TableScan client.Heap.TableRows client.Heap.TableCount client.Table.Scan client.Table.ScanRange client.Table.Count
 		client.Table.Keys client.Table.TTL client.Ref.Get client.Ref.Raw client.Heap.TableTidy
 		client.Heap.ReadBatch client.Heap.TableGetBatch client.Heap.TableGetBatchUpTo client.Table.GetBatch
-		client.ForNodes.MirrorPlace`)
+		client.ForNodes.MirrorPlace client.ForNodes.ReadBatchTogether`)
 	readsSnapshot = strings.Fields(`client.Heap.Lookup client.Heap.Table client.Heap.Named client.Heap.Names client.Heap.NamesFrom client.Heap.NamesOf
 		client.Heap.Tables client.Heap.Namespaces
 		client.Heap.ExportTable`)
@@ -246,7 +246,8 @@ func (f *scopeFixture) arguments(method, name string) []any {
 		"TablePutTTL": {anyVersion}, "TableLoadTTL": {anyVersion}, "PutIfTTL": {anyVersion}, "RequireLock": {f.lock.Token()},
 		"TableExpire": {anyVersion}, "TablePersist": {anyVersion},
 		"MallocBatch": {[]uint64{8}}, "MallocHandles": {[]uint64{8}}, "FreeBatch": {[]message.Addr{f.block}}, "WriteBatch": {ranges}, "ReadBatch": {ranges},
-		"TablePutBatch": {[]client.Put{{Key: "t", Value: []byte("1")}}}, "PutBatch": {keys, []int{1}},
+		"ReadBatchTogether": {ranges},
+		"TablePutBatch":     {[]client.Put{{Key: "t", Value: []byte("1")}}}, "PutBatch": {keys, []int{1}},
 		"TableGetBatch": {keys}, "TableGetBatchUpTo": {keys, 100}, "GetBatch": {keys},
 		"CompareAndSwap": {uint64(0)}, "Lease": {"read"}, "Past": {f.snapshot}, "Restore": {f.snapshot}, "CheckSnapshot": {f.snapshot},
 	}[method]

@@ -77,6 +77,7 @@ func heapLimits() area {
 		{what: "lease duration", source: "message MaxLease", unit: inMilliseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("lease first r %dms", n)
 		}},
+		{what: "size of an atomic write", source: "message MaxAtomic", unit: inBytes, beyond: "it is written in pieces", provedBy: "internal/integration TestTransfersAreNotTorn"},
 		{what: "leases per company", source: "internal/core/leases MaxLeases", beyond: "`busy`", provedBy: "internal/core/leases TestFullTable"},
 		{what: "length of an allocation, table or namespace name", source: "message MaxNameLen", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("m 8 as %s", letters(n))
@@ -95,6 +96,7 @@ func snapshotLimits() area {
 			defer u.must("snap every off")
 			return u.shell("snap every 24h --to /dev/null/%s", letters(n-len("/dev/null/"))) // nothing can be created there
 		}},
+		{what: "size of the list of locks that are held during a restore", source: "message MaxHeldLocksBytes", unit: inBytes, beyond: noSpace, provedBy: "internal/integration TestRestoreOfManyLocks"},
 		{what: "length of a note", source: "message MaxNote", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("snap as %s", letters(n))
 		}},
