@@ -96,7 +96,7 @@ func snapshotLimits() area {
 			defer u.must("snap every off")
 			return u.shell("snap every 24h --to /dev/null/%s", letters(n-len("/dev/null/"))) // nothing can be created there
 		}},
-		{what: "size of the list of locks that are held during a restore", source: "message MaxHeldLocksBytes", unit: inBytes, beyond: noSpace, provedBy: "internal/integration TestRestoreOfManyLocks"},
+		{what: "size of the list of locks that are held during a restore", source: "message MaxHeldLocksBytes", unit: inBytes, beyond: "`out_of_memory`", provedBy: "internal/integration TestRestoreOfManyLocks"},
 		{what: "length of a note", source: "message MaxNote", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("snap as %s", letters(n))
 		}},
