@@ -61,7 +61,8 @@ func TestHelpExamples(t *testing.T) {
 		"page 0x500000001000": "map 0x500000001000", "receipt": "set receipts on; add 0x500000001000 1"}
 	after := map[string]string{"begin": "commit", "kill 2": "revive 2", "kill leader": "revive all", "trace kill 0": "revive 0", "kill 1 2 --yes": "revive 1 2", "kill 2 --power": "revive 2", "pause 1": "resume 1", "set output json": "set output json",
 		"disk full 2": "heal; revive 2", "corrupt 2": "revive 2 --wipe --yes", "corrupt 2 --seed 7": "revive 2 --wipe --yes",
-		"kill 2 --for 5s": "revive 2", "pause 1 --for 5s": "resume 1", "partition 0,1|2": "heal", "partition 0>1": "heal", "partition 0|1|2 --for 5s": "heal"}
+		"kill 2 --for 5s": "revive 2", "pause 1 --for 5s": "resume 1", "partition 0,1|2": "heal", "partition 0>1": "heal", "partition 0|1|2 --for 5s": "heal",
+		"locks deploy": "unlock deploy"} // a later example would lose the lock, after which the shell refuses changes
 	lines := []string{"m 12k"}
 	var last, lessons []string
 	count := 1
