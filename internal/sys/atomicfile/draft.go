@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 )
 
 // Draft is a file that is being written, and that disappears unless it is published.
@@ -48,7 +47,7 @@ func hiddenName(path string) string {
 func removeAtExit(path string) (remove func()) {
 	// The child's `read` returns when the pipe closes. It reads a line only if this process has removed the file itself.
 	child := exec.Command("/bin/sh", "-c", `read -r line || exec rm -f -- "$0"`, path)
-	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C and a hangup must not reach it
+	child.SysProcAttr = ownSession()
 	pipe, err := child.StdinPipe()
 	if err == nil {
 		err = child.Start()
