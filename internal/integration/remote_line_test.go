@@ -3,6 +3,7 @@ package integration_test
 import (
 	"encoding/json"
 	"testing"
+	"time"
 
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
@@ -15,6 +16,8 @@ func TestSimulatedLine(t *testing.T) {
 	slow.Skip(t)
 	testcluster.Run(t, func(t *testing.T) {
 		s := newSite(t, nil)
+		// Half of all edits fail, and the pauses between tries grow to 15 s. This much virtual time covers 45 failures in a row.
+		s.extraWait = 10 * time.Minute
 		heap := s.Heap()
 		for _, bad := range []string{`{"loss":"110%"}`, `{"loss":"0.1"}`, `{"loss":"NaN%"}`, `{"delay":"5"}`, `{"delay":"1h"}`, `{"namespace":"shop"}`, `{"namespace":"A B"}`, `{"speed":1}`} {
 			if _, err := heap.MakeNamespace(t.Context(), "shop", message.Pager{Kind: "sim", Options: json.RawMessage(bad)}); message.CodeOf(err) != message.InvalidArgument {

@@ -25,6 +25,8 @@ type site struct {
 	t    testing.TB
 	id   message.NodeID
 	http string
+
+	extraWait time.Duration // added to the time limits of shows and waits
 }
 
 // newSite starts a cluster of one node. If beside is not nil, the cluster shares its network, and may call the given hosts.
@@ -38,7 +40,7 @@ func startSite(t testing.TB, nodes int, beside *site, pagers []message.PagerHost
 		cfg.Network = beside.Network
 	}
 	c := testcluster.Start(t, cfg)
-	return &site{c, t, 0, c.Nodes[0].Status().HTTP}
+	return &site{Cluster: c, t: t, http: c.Nodes[0].Status().HTTP}
 }
 
 func (x *site) Heap() *client.Heap { return x.Nodes[x.id].Heap() }
@@ -91,7 +93,7 @@ func (x *site) lost(name, text string) {
 // shows waits until a document has entries, in any order; "" until it is gone.
 func (x *site) shows(name, want string) {
 	x.t.Helper()
-	ctx, cancel := context.WithTimeout(x.t.Context(), 40*time.Second)
+	ctx, cancel := context.WithTimeout(x.t.Context(), 40*time.Second+x.extraWait)
 	defer cancel()
 	got := ""
 	err := x.Heap().WatchDocuments(ctx, []client.Seen{{Name: name}}, func(client.DocumentEvent) error {
@@ -124,7 +126,7 @@ func (x *site) shows(name, want string) {
 // waits waits until so many documents of a namespace have edits that the other side does not have.
 func (x *site) waits(ns string, want int) {
 	x.t.Helper()
-	ctx, cancel := context.WithTimeout(x.t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(x.t.Context(), 20*time.Second+x.extraWait)
 	defer cancel()
 	for {
 		n, err := x.Heap().Unsent(ctx, ns)
