@@ -13,8 +13,8 @@ import (
 func TestUnknownCommandStopsChangesThroughReferences(t *testing.T) {
 	for _, mistake := range []string{
 		"blok", "on 1 block", "on m 10", "on block", "watch 1x m 10", "watch --times 1 blok", "watch block", "watch on 0 m 8",
-		"n 10", "mm 10", "maloc 8", "alloc 8", "M 8", "m8", "m\u200b8", `"m 8`, "load x.snap", "ls", "trace blok", "blok caf\xe9",
-		"blok\nd _", "blok\nd _+1", "blok\non 0 d _+1", "blok\nt _ 1", "blok\nt company 9", "snap list", "snap laod x.snap",
+		"n 10", "mm 10", "maloc 8", "alloc 8", "M 8", "m8", "m\u200b8", `"m 8`, "load backup", "ls", "trace blok", "blok caf\xe9",
+		"blok\nd _", "blok\nd _+1", "blok\non 0 d _+1", "blok\nt _ 1", "blok\nt company 9", "snap list", "snap laod backup",
 	} {
 		t.Run(mistake, func(t *testing.T) {
 			doubted := "may be out of date, because the shell did not understand"

@@ -2,6 +2,7 @@ package repl
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -44,9 +45,10 @@ func (s *Shell) reportFailed(c *Command) {
 		return
 	}
 	if c.Verb == nil {
-		c = meantGuard(c.name)
+		c = meantGuard(c)
 	} else {
-		s.noteUnsaved(c.withoutOn())
+		c = new(c.withoutOn())
+		s.noteUnsaved(*c)
 	}
 	for _, f := range features {
 		if c != nil && f.Failed != nil {
@@ -58,11 +60,11 @@ func (s *Shell) reportFailed(c *Command) {
 // guards are the commands on which the changes after them rely.
 var guards = []string{"lock", "begin"}
 
-// meantGuard returns the guard of which an unknown word is a misspelling, without arguments, or nil.
-func meantGuard(word string) *Command {
-	for _, name := range suggestedCommands(strings.ToLower(word), verbs()) {
+// meantGuard returns the guard of which an unknown command is a misspelling, or nil.
+func meantGuard(unknown *Command) *Command {
+	for _, name := range suggestedCommands(strings.ToLower(unknown.name), verbs()) {
 		if slices.Contains(guards, name) {
-			c, _ := parseNext(name) // the missing arguments do not matter
+			c, _ := parseNext(name + " " + unknown.rawArgs) // even invalid arguments may name the lock
 			return &c
 		}
 	}
@@ -109,11 +111,25 @@ func notRun(cmd Command, reason error) error {
 
 // noteUnsaved records a failed command that should have copied data to a FILE. It also recognizes a misspelled subcommand.
 func (s *Shell) noteUnsaved(c Command) {
+	if c.FullName() == "snap" { // it takes any words, and so rejects an unknown subcommand only when it runs
+		s.noteUnparsed(c, c.name+" "+c.rawArgs)
+	}
 	if len(c.Args) > 0 && len(c.candidates()) == 0 {
 		c.Args = slices.Concat([]Word{{Text: c.nearestSubcommand()}}, c.Args[1:])
 	}
 	if s.unsaved == "" && c.meantToSaveData() {
 		s.unsaved = c.FullName()
+	}
+}
+
+// fileLike matches an argument that looks like a file name: it has an extension, or begins like a path.
+var fileLike = regexp.MustCompile(`\s["']?(\.{0,2}/|~/|\S*\w\.[A-Za-z])`)
+
+// noteUnparsed is noteUnsaved for the first command of line, which the shell cannot understand. If that names a file, it may have
+// been meant to save data.
+func (s *Shell) noteUnparsed(c Command, line string) {
+	if s.Ask == nil && s.unsaved == "" && fileLike.MatchString(strings.TrimSpace(Split(line)[0])) {
+		s.unsaved = c.name
 	}
 }
 

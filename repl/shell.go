@@ -334,6 +334,7 @@ func (s *Shell) failToParse(c Command, line string, err error, took time.Duratio
 	explained := explainCarriageReturns(line, noteUnreadRest(c, line, err))
 	s.fail(c.name, explained, took)
 	s.reportFailed(&c)
+	s.noteUnparsed(c, line)
 	s.invalidateUnrun(c, line, "had a syntax error")
 	if c.more {
 		return

@@ -79,6 +79,11 @@ func TestScriptRefusesChangesWithoutItsFile(t *testing.T) {
 			"r block $OUT",
 			"kv export t",
 			"kv exprot t " + file,
+			"reed block block.bin",
+			"export t t.csv",
+			"snap sve " + snapshot + " x.snap",
+			"snap export " + snapshot + " x.snap",
+			`r block "block.bin`,
 			"kv export t " + file + " --fromat csv",
 		}
 		changes := []string{
@@ -151,7 +156,7 @@ func TestScriptRefusesChangesWithoutItsLock(t *testing.T) {
 			"m 8",
 			strings.Repeat("kv put t key 1\n", 2*group.MinOps),
 		}
-		for _, failure := range []string{"lock busy", "lock free --ttl", "lock free --wiat 1s", "lock", "lokc free", "lock busy; lock free"} {
+		for _, failure := range []string{"lock busy", "lock free --ttl", "lock free --wiat 1s", "lock", "lokc free", "lokc busy\nlock free", "on 0 lock", "lock busy; lock free"} {
 			for _, change := range changes {
 				status, _, said := l.run(repl.Options{In: strings.NewReader(failure + "\n" + change), Yes: true})
 				if status != repl.ExitFailed || !strings.Contains(said, "cannot change data until") {
@@ -308,4 +313,17 @@ func TestNodesReportChangesByOthers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A restore keeps the lock under a new token, so the shell must not claim to have released it.
+func TestUnlockAfterARestoreNamesTheNewToken(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		for i, between := range []string{"", "m 8\nlock NAME\n"} {
+			script := "lock NAME --ttl 1h\nsnap\nsnap restore last\n" + between + "unlock NAME"
+			name := fmt.Sprint("kept", i)
+			said := l.runScript(strings.ReplaceAll(script, "NAME", name))
+			token := ok(l.conn.GetLock(t.Context(), name))(t).Token
+			wantTexts(t, script, said, fmt.Sprint("add --token ", token), "!unlocked")
+		}
+	})
 }

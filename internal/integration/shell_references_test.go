@@ -34,7 +34,8 @@ func TestShellLastSnapshotAfterAFailure(t *testing.T) {
 				wantText(t, failure+"; "+use, l.runScript(failure+"\n"+use), "`last` is not set, because "+why, "`snap ls`")
 			}
 		}
-		for _, mistake := range []string{"snpa load " + saved, "load " + saved, "snap laod " + saved, "snap list", "watch --times 1 snap list"} {
+		const goOn = "\nset yes on" // a mistake with a file name would otherwise stop every change
+		for _, mistake := range []string{"snpa load " + saved + goOn, "load " + saved + goOn, "snap laod " + saved + goOn, "snap list", "watch --times 1 snap list"} {
 			for _, change := range []string{"snap restore last", "snap rm last"} {
 				said := l.runScript(mistake + "\n" + change + "\nsnap r last block 3")
 				wantText(t, mistake+"; "+change, said, "`last` may be out of date", "old")

@@ -202,7 +202,11 @@ func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		own.stopWarning()
 		delete(repl.StateOf[ownLocks](s), name)
 		token = own.Token()
+		wasLost := own.isLost()
 		err = own.Unlock(c.Ctx)
+		if wasLost || err != nil { // a restore keeps the lock, under a new token
+			err = cmp.Or(stillHeld(c.Ctx, service, name, token), err)
+		}
 	case token != 0:
 		err = service.ReleaseLock(c.Ctx, name, token)
 	default: // find out who holds it, for the error
@@ -216,6 +220,17 @@ func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	return repl.Result{Text: "unlocked " + name + "\n", Fields: []repl.Field{{"name", name}, {"token", format.Plain(token)}}}, err
+}
+
+// stillHeld returns an error if a lock that this shell has lost is held with another token than its own.
+func stillHeld(ctx context.Context, service Locks, name string, own uint64) error {
+	held, err := service.GetLock(ctx, name)
+	if err != nil || held.Token == own {
+		return nil
+	}
+	return message.Errorf(message.Conflict,
+		"this shell has lost lock %s, which is now held by %s with another token; to release it anyway, add --token %d",
+		message.Quote(name), message.Quote(held.Holder), held.Token)
 }
 
 // maxLocksListed bounds the memory of `locks` (REPL6).
