@@ -9,7 +9,7 @@ budget=1440
 setup_foreground=(install)
 setup_background=(compile)
 
-always_foreground=(gofmt build test sequences)
+always_foreground=(gofmt build test)
 always_background=(scripts c python javascript alerts vet staticcheck crossvet)
 
 # The deferred steps are divided into pieces. The time is that of the longest piece on two fast cores, including what it compiles.
@@ -27,6 +27,7 @@ defer foreground portable         1     150
 defer foreground fuzz             3     50
 defer foreground packages         1     150
 defer foreground vulns            1     60
+defer background sequences        1     210
 defer background cells            6     130
 defer background race-integration 8     200
 defer background sim              3     100
