@@ -92,6 +92,8 @@ type NodeStatus struct {
 	Missing []MissingCopies `json:"missing_copies,omitempty"`
 	// Unstarted lists the replicas of new generations that have failed to start. Only Company, Replica and State are set.
 	Unstarted []ReplicaStatus `json:"unstarted,omitempty"`
+	// Repairs lists the latest cases of damage in the node's replicas, oldest first. It has all that are not complete.
+	Repairs []Repair `json:"repairs,omitempty"`
 	// ChangedByOthers is set once a program other than the launcher has asked this process to change data.
 	ChangedByOthers bool `json:"changed_by_others,omitempty"`
 }

@@ -18,6 +18,10 @@ type Thresholds struct {
 	DragonboatTickMS    int `json:",omitempty"` // period of Dragonboat's own ticker
 	JournalBytes        int `json:",omitempty"` // size at which the journal is checkpointed
 
+	// The search for damage.
+	ScrubMS   int `json:",omitempty"` // least time between the starts of two scrubs of a node's replicas
+	CompareMS int `json:",omitempty"` // least time between two comparisons of the owners of a company that changes
+
 	// Tables and documents.
 	TreeFanout      int `json:",omitempty"` // keys at which a node of a company's index is split; at least 4
 	ReplyRows       int `json:",omitempty"` // keys, allocations or leases in one reply of a company; at least 2
