@@ -82,9 +82,10 @@ func Query(h Host, m *message.Message, reply Reply, timeout time.Duration, f fun
 	})
 }
 
-// View calls f with the state of a heap company's replica, under the replica's lock. It does nothing for the directory.
-func View(r *owner.Replica, f func(*company.Company)) {
-	r.View(func(m owner.Machine) {
+// View calls f with the state of a heap company's replica, under the replica's lock. It does nothing for the directory. An error
+// means that the replica is withdrawn, and that f has not run to its end: see [owner.Replica.View].
+func View(r *owner.Replica, f func(*company.Company)) error {
+	return r.View(func(m owner.Machine) {
 		if h, ok := m.(*owner.Heap); ok {
 			f(h.Company)
 		}

@@ -112,6 +112,7 @@ type machine struct {
 	awaitDisk       func()                        // the test hook Config.AwaitDisk; may be nil
 	enqueueSnapshot func()                        // passes a snapshot request to the Host; must not block
 	halt            func(error)                   // ends the node; may be nil
+	onWithdrawal    func()                        // is called once, when withdrawal is set; may be nil
 	tracer          *rafttrace.Tracer             // may be nil
 	meter           *catchup.Meter                // may be nil
 	backlog         catchup.Backlog               // as a follower: the entries that it has received but not applied
@@ -123,6 +124,8 @@ type machine struct {
 	// snapshotted is the Raft index of the newest snapshot that was taken or loaded. It exceeds applied if the snapshot ends with
 	// entries that the state never sees, such as membership changes.
 	snapshotted uint64
+
+	withdrawal atomic.Pointer[Withdrawal] // nil unless the state is damaged (withdraw.go)
 
 	// applied is the Raft index of the last applied entry. Update and RecoverFromSnapshot write it, and anyone may read it.
 	applied atomic.Uint64

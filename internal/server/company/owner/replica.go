@@ -118,6 +118,7 @@ func newReplica(h *Host, assignment Assignment, m *machine) *Replica {
 		renewal:    make(chan struct{}, 1),
 		fragmented: make(chan struct{}, 1),
 	}
+	m.onWithdrawal = r.onWithdrawal
 	m.noteDeadline() // an initial state serves reads before it has applied an entry
 
 	r.writes.roundTrip = h.scheduler.roundTrip
@@ -621,13 +622,6 @@ func (r *Replica) Status() message.ReplicaStatus {
 		}
 	})
 	return s
-}
-
-// View calls f with the state locked for reading. f must not modify the state or block.
-func (r *Replica) View(f func(Machine)) {
-	r.machine.mu.RLock()
-	defer r.machine.mu.RUnlock()
-	f(r.machine.state)
 }
 
 // Transfer asks Raft to move the leadership to another replica, and does not wait. Under load, use HandOver. ErrSystemBusy is not
