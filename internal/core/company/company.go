@@ -120,7 +120,7 @@ func New(cfg Config) *Company {
 		records:    ordered.New(recordLess),
 		links:      ordered.New(linkAddrLess),
 		linksByTxn: ordered.New(linkTxnLess),
-		pages:      pagestore.New(cfg.Arena),
+		pages:      pagestore.New(cfg.Base, cfg.Arena),
 		leases:     leases.New(),
 		maps:       newMaps(),
 		runs:       ordered.New(runLess),

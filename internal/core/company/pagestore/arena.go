@@ -6,6 +6,7 @@ import (
 	"sync"
 	"unsafe"
 
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -23,9 +24,9 @@ type Arena interface {
 // minPrefetch is the fewest contiguous pages for which Arena.Ahead is called.
 const minPrefetch = 4
 
-// prefetch tells the arena that up to n pages, starting at page i, are about to be read. top is the list of chunks in which to
-// find them. The tracker, defined below, is nil for a store without an arena.
-func (b *tracker) prefetch(top []*chunk, i, n uint64) {
+// prefetch tells the arena that up to n pages, starting at page i, are about to be read. The tracker, defined below, is nil
+// for a store without an arena.
+func (b *tracker) prefetch(t *tree, i, n uint64) {
 	if b == nil || n < minPrefetch {
 		return
 	}
@@ -40,11 +41,8 @@ func (b *tracker) prefetch(top []*chunk, i, n uint64) {
 		count = 0
 	}
 
-	for end := i + min(n, uint64(len(top))*chunkPages); i < end; i++ {
-		p := find(top, i)
-		if p == nil {
-			continue
-		}
+	for _, page := range t.existing(i, n) {
+		p := page.data
 		startsRun := count == 0 || uintptr(unsafe.Pointer(p)) != uintptr(unsafe.Pointer(first))+uintptr(count)*size
 		if startsRun {
 			flush()
@@ -55,13 +53,14 @@ func (b *tracker) prefetch(top []*chunk, i, n uint64) {
 	flush()
 }
 
-// New returns a store that allocates its pages in a, or on the Go heap if a is nil.
-func New(a Arena) *Store {
-	if a == nil {
-		return new(Store)
+// New returns a store for the window that begins at base. It allocates its pages in a, or on the Go heap if a is nil.
+func New(base message.Addr, a Arena) *Store {
+	s := &Store{tree: tree{base: base}}
+	s.seal = s.sum()
+	if a != nil {
+		s.tracker = &tracker{arena: a}
+		runtime.AddCleanup(s, (*tracker).releaseStore, s.tracker)
 	}
-	s := &Store{tracker: &tracker{arena: a}}
-	runtime.AddCleanup(s, (*tracker).releaseStore, s.tracker)
 	return s
 }
 
@@ -77,7 +76,7 @@ type tracker struct {
 	mu        sync.Mutex    // guards what follows
 	snapshots []uint64      // generations of the live snapshots, ascending
 	retired   []retiredPage // pages that only snapshots may still reference, in ascending order of generation
-	top       []*chunk      // the store's current top; kept here because the cleanup function must not refer to the store
+	tree      tree          // has the store's current top; kept here because the cleanup function must not refer to the store
 	storeGone bool          // the store is unreachable
 }
 
@@ -126,11 +125,11 @@ func (b *tracker) releaseStore() {
 	b.reclaim()
 }
 
-// setTop records the store's new top, so that its pages can be freed once the store is unreachable.
-func (b *tracker) setTop(top []*chunk) {
+// setTree records the store's new top, so that its pages can be freed once the store is unreachable.
+func (b *tracker) setTree(t tree) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.top = top
+	b.tree = t
 }
 
 // noSnapshots reports whether all snapshots have ended, in which case the store shares none of its pages.
@@ -174,15 +173,18 @@ func (b *tracker) reclaim() {
 	if !b.storeGone || len(b.snapshots) > 0 {
 		return
 	}
-	for _, c := range b.top {
-		if c == nil {
-			continue
-		}
-		for _, p := range c.pages {
-			if p != nil {
-				b.arena.Give((*[size]byte)(p))
-			}
-		}
+	for first := uint64(0); first < uint64(len(b.tree.top))*chunkPages; first += groupPages {
+		_ = b.giveGroup(first) // a store is often released because it is damaged, and its owner has reported that
 	}
-	b.top = nil
+	b.tree = tree{}
+}
+
+// giveGroup returns the group of pages that begins at page first to the arena. It stops at a damaged record, because losing a few
+// pages is better than freeing one that belongs to another store.
+func (b *tracker) giveGroup(first uint64) (err error) {
+	defer integrity.Catch(&err)
+	for _, p := range b.tree.existing(first, groupPages) {
+		b.arena.Give((*[size]byte)(p.data))
+	}
+	return nil
 }

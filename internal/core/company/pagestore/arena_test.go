@@ -69,7 +69,7 @@ func TestArenaAgainstFlat(t *testing.T) {
 	slow.Sequential(t)
 	againstFlat(t, func() (*Store, func()) {
 		a := newStrictArena()
-		s := New(a)
+		s := New(0, a)
 		return s, func() {
 			if a.violation != "" || a.allocated() != s.Resident() {
 				t.Fatalf("%d bytes of pages are allocated, %d are needed %s", a.allocated(), s.Resident(), a.violation)
@@ -81,7 +81,7 @@ func TestArenaAgainstFlat(t *testing.T) {
 // A page stays allocated exactly as long as the store or a snapshot references it.
 func TestSnapshotsEnd(t *testing.T) {
 	a := newStrictArena()
-	s := New(a)
+	s := New(0, a)
 	put := func(i uint64, b byte) {
 		if err := s.WriteAt(i*size, []byte{b}); err != nil {
 			t.Fatal(err)
@@ -118,7 +118,7 @@ func TestSnapshotsEnd(t *testing.T) {
 func TestCollectorReturnsUnreachablePages(t *testing.T) {
 	a := newStrictArena()
 	kept := func() *Snapshot {
-		s := New(a)
+		s := New(0, a)
 		for i := range uint64(600) {
 			_ = s.WriteAt(i*size, []byte{1})
 		}
@@ -150,7 +150,7 @@ func TestCollectorReturnsUnreachablePages(t *testing.T) {
 // Snapshots are read and ended concurrently with writes to the store. Run with -race.
 func TestSnapshotsEndDuringWrites(t *testing.T) {
 	a := newStrictArena()
-	s := New(a)
+	s := New(0, a)
 	var wg sync.WaitGroup
 	for round := range 50 {
 		for i := range uint64(30) {
@@ -189,7 +189,7 @@ func (a *stackArena) Take() []byte {
 }
 
 func TestAllocationsInArena(t *testing.T) {
-	s := New(new(stackArena))
+	s := New(0, new(stackArena))
 	whole := bytes.Repeat([]byte{1}, size)
 	allocs.Test(t,
 		allocs.Operation{Name: "write a page", Do: func() { _ = s.WriteAt(size, whole) }},

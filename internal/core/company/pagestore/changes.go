@@ -1,8 +1,9 @@
 package pagestore
 
 import (
-	"cmp"
 	"sync"
+
+	"dmalloc/internal/core/integrity"
 )
 
 // This file lets a company ask when pages last changed, with which it validates read-only transactions and large reads.
@@ -12,8 +13,8 @@ import (
 
 // changeTracker records when pages last changed. Its times are upper bounds.
 type changeTracker struct {
-	begin uint64 // when tracking began; earlier changes, such as those in a loaded snapshot, are unknown
-	now   uint64 // the latest time from SetIndex
+	begin stamp // when tracking began; earlier changes, such as those in a loaded snapshot, are unknown
+	now   stamp // the latest time from SetIndex
 
 	mu      sync.Mutex // lets concurrent readers extend changes; a writer has the store to itself
 	changes []chunkChanges
@@ -21,14 +22,29 @@ type changeTracker struct {
 
 // chunkChanges outlives the chunk that it describes, because dropping a chunk's last page is a change too.
 type chunkChanges struct {
-	last  uint64
-	pages *[chunkPages]uint64 // nil until the first question
+	last  stamp
+	pages *[chunkPages]stamp // nil until the first question
 }
 
 // SetIndex sets the logical time, such as a log index, that is recorded for subsequent changes. It must not decrease.
 func (m *changeTracker) SetIndex(at uint64) {
-	m.begin = cmp.Or(m.begin, at)
-	m.now = at
+	m.start(at)
+	m.now = stampOf(at)
+}
+
+// start begins the tracking, unless it has begun.
+func (m *changeTracker) start(now uint64) {
+	if m.begin.time() == 0 {
+		m.begin = stampOf(now)
+	}
+}
+
+// time returns a time that the tracker has recorded. A damaged one could hide a change.
+func (s stamp) time() uint64 {
+	if !s.intact() {
+		integrity.Fail("the record of changed pages")
+	}
+	return s.value
 }
 
 // changesAt returns the record of the chunk that contains a page.
@@ -53,17 +69,42 @@ func (m *changeTracker) visitChanges(first, n, now uint64, f func(page, at uint6
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	m.begin = cmp.Or(m.begin, now)
+	m.start(now)
 	for page := first; page < first+n; page++ {
 		c := m.changesAt(page)
 		if c.pages == nil {
-			c.pages = new([chunkPages]uint64)
+			c.pages = new([chunkPages]stamp)
 			for i := range c.pages {
 				c.pages[i] = c.last
 			}
 		}
-		f(page, max(m.begin, c.pages[page%chunkPages]))
+		f(page, max(m.begin.time(), c.pages[page%chunkPages].time()))
 	}
+}
+
+// trackedPages returns the number of a page from which on no change is recorded.
+func (m *changeTracker) trackedPages() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return uint64(len(m.changes)) * chunkPages
+}
+
+// checkChanges checks the times of the chunk that contains a page, and reports whether it has one for each of its pages.
+func (m *changeTracker) checkChanges(page uint64) (detailed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	m.begin.time()
+	m.now.time()
+	c := m.changesAt(page)
+	c.last.time()
+	if c.pages == nil {
+		return false
+	}
+	for _, at := range c.pages {
+		at.time()
+	}
+	return true
 }
 
 // Changed returns an upper bound, at most now, on the time of the last change to the n pages starting at first. It may be called

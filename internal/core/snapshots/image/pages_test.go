@@ -13,7 +13,7 @@ import (
 func TestWritePagesIgnoresHistory(t *testing.T) {
 	number := rapid.OneOf(rapid.Uint64Range(0, 40), rapid.Uint64Range(500, 530), rapid.Uint64Range(1000, 2100), rapid.Uint64Range(32_760, 33_300))
 	rapid.Check(t, func(t *rapid.T) {
-		store, memStore, written, want := pagestore.New(nil), NewMemStore(), new(WrittenPages), map[uint64][]byte{}
+		store, memStore, written, want := pagestore.New(0, nil), NewMemStore(), new(WrittenPages), map[uint64][]byte{}
 		for round := range rapid.IntRange(1, 12).Draw(t, "rounds") {
 			for _, i := range rapid.SliceOfN(number, 0, 6).Draw(t, "written") {
 				want[i] = []byte{byte(round + 1)}
@@ -54,7 +54,7 @@ func (s *countingSink) Have(n Name) (bool, error) {
 }
 
 func TestWritePagesSkipsUnchangedTrees(t *testing.T) {
-	store, sink, written := pagestore.New(nil), &countingSink{Sink: NewMemStore()}, new(WrittenPages)
+	store, sink, written := pagestore.New(0, nil), &countingSink{Sink: NewMemStore()}, new(WrittenPages)
 	for i := range uint64(1000) { // each in a tree of its own
 		if err := store.WriteAt(i*width*message.PageSize, []byte{1}); err != nil {
 			t.Fatal(err)

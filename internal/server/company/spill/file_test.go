@@ -223,7 +223,7 @@ func TestOpenErrors(t *testing.T) {
 func TestStoreFromDisk(t *testing.T) {
 	slow.Skip(t)
 	f := open(t, Config{})
-	s := pagestore.New(f.Arena())
+	s := pagestore.New(0, f.Arena())
 	const size = 24 << 20
 	want := make([]byte, size)
 	random := rand.NewChaCha8([32]byte{1})
@@ -262,7 +262,7 @@ func TestSeveralStores(t *testing.T) {
 	var wg sync.WaitGroup
 	for k := range byte(4) {
 		wg.Go(func() {
-			s := pagestore.New(f.Arena())
+			s := pagestore.New(0, f.Arena())
 			p := bytes.Repeat([]byte{k + 1}, 10*pageSize)
 			for i := range uint64(300) {
 				_ = s.WriteAt(i%100*3*pageSize, p)
@@ -291,7 +291,7 @@ func BenchmarkTake(b *testing.B) {
 			if kind == "file" {
 				a = open(b, Config{}).Arena()
 			}
-			s, p := pagestore.New(a), bytes.Repeat([]byte{1}, pageSize)
+			s, p := pagestore.New(0, a), bytes.Repeat([]byte{1}, pageSize)
 			b.SetBytes(pageSize)
 			i := uint64(0)
 			for b.Loop() {
