@@ -16,13 +16,14 @@ const (
 	Rebalance = "rebalance" // the cluster moved the leadership
 	Shutdown  = "shutdown"  // the leader handed over before a planned stop
 	SlowDisk  = "slow_disk" // the leader handed over because its disk was much slower than the others
+	Unfit     = "unfit"     // the leader handed over because it was damaged, or could not apply entries
 	Resumed   = "resumed"   // there was no election: the leader was silent, and then continued its term
 	Unknown   = "unknown"   // no node that answered saw the election
 )
 
 // isAutomaticHandover reports whether a cause is a leadership transfer that no user requested.
 func isAutomaticHandover(cause string) bool {
-	return cause == Rebalance || cause == Shutdown || cause == SlowDisk
+	return cause == Rebalance || cause == Shutdown || cause == SlowDisk || cause == Unfit
 }
 
 // The Values of an ELECTIONS request.

@@ -125,6 +125,8 @@ func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent
 		return before + " handed over to " + winner + " to rebalance the cluster"
 	case SlowDisk:
 		return before + " handed over to " + winner + " because its own disk was slow"
+	case Unfit:
+		return before + " handed over to " + winner + " because its own replica was damaged or stuck"
 	case Shutdown:
 		return before + " handed over to " + winner + " before it shut down"
 	case Resumed:

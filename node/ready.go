@@ -70,6 +70,9 @@ func (n *Node) awaitCaughtUp(ctx context.Context, r *owner.Replica, patience tim
 		if err == nil || n.owners.Replica(r.ID) != r { // a replica that was replaced while the node was down is deleted instead
 			return nil
 		}
+		if r.Withdrawal() != nil { // its repair may have to wait for other nodes, and the status reports it
+			return nil
+		}
 
 		// Give up if the company has no leader. A replica that is still loading (busy) cannot know of one yet.
 		_, busy := n.owners.Progress()

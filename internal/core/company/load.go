@@ -119,6 +119,11 @@ func (c *Company) loadFreeze(r *reader, version uint64) {
 	c.customAcks = customAcks
 }
 
+// VersionError is the error of Load for a snapshot that may be intact, but has an encoding that this program does not know.
+type VersionError struct{ error }
+
+func (e VersionError) Unwrap() error { return e.error }
+
 // loadHead reads the start of a snapshot, up to the leader, and returns the snapshot's version.
 func (c *Company) loadHead(r *reader) (version uint64) {
 	begin := make([]byte, len(magic))
@@ -130,6 +135,7 @@ func (c *Company) loadHead(r *reader) (version uint64) {
 	version = r.num(math.MaxUint64, "version")
 	if r.err == nil && (version < beforeLeases || version > snapshotVersion) {
 		r.fail("version %d is not supported: expected %d to %d", version, beforeLeases, snapshotVersion)
+		r.err = VersionError{r.err}
 	}
 
 	stored := Config{

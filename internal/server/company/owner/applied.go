@@ -33,6 +33,10 @@ func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
 		reply(m.Answer(message.Stale, text))
 		return
 	}
+	if r.machine.withdrawn() { // it has lost even the entries that it had applied
+		reply(m.Answer(message.Unavailable, r.machine.withdrawnText()))
+		return
+	}
 	if m.Text != "" { // the query comes from HandOver, and names the cause of the transfer
 		r.observed.ExpectTransfer(m.Text) // so that the election history can show that cause
 	}

@@ -34,9 +34,10 @@ func (r *Replica) valuesNeedCompaction() (due bool) {
 }
 
 // viewAsLeader calls f with the state of a heap company locked for reading. It does not call f unless this replica leads.
+// If f meets damage, the leadership ends, so nothing that it has planned in part can do more than an outdated plan.
 func (r *Replica) viewAsLeader(f func(*company.Company)) {
 	if r.lead.Load().mine {
-		r.View(func(m Machine) { f(m.(*Heap).Company) })
+		_ = r.View(func(m Machine) { f(m.(*Heap).Company) })
 	}
 }
 

@@ -380,7 +380,7 @@ func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 
 // allow reports whether the lease guard lets a message pass. The guard withholds, above all, votes that would break a promise.
 func (c *connection) allow(m *pb.Message) bool {
-	ok := c.t.guard.allow(m)
+	ok := !c.t.scheduler.h.campaignsWithdrawn(m) && c.t.guard.allow(m)
 	if !ok {
 		c.t.scheduler.h.tracer.Messages(trace.Withheld, c.to.node, []pb.Message{*m})
 	}
@@ -395,6 +395,9 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 	}
 
 	if r := c.t.scheduler.h.findReplica(chunk.ShardID, chunk.From); r != nil {
+		if r.machine.withdrawn() { // its snapshot may be damaged too, and would replace the follower's intact state
+			return r.machine.errWithdrawn()
+		}
 		if err := r.awaitSnapshotStep(c.ctx, chunk.ReplicaID); err != nil {
 			return err
 		}

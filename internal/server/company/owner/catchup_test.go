@@ -18,7 +18,7 @@ import (
 // A follower that has missed much of a large state gets a snapshot, but only once, so that it can catch up under heavy writes.
 func TestFarBehindFollowerWaitsForASnapshot(t *testing.T) {
 	requests := 0
-	c := &machine{state: &fixedSizeMachine{bytes: 3 << 30}, enqueueSnapshot: func() { requests++ }}
+	c := &machine{stateBytes: 3 << 30, enqueueSnapshot: func() { requests++ }}
 	r := &Replica{machine: c}
 	c.log.bytes, c.log.entries = 3<<30, 3<<10
 	c.applied.Store(3 << 10)
@@ -120,7 +120,7 @@ func TestLogIsKeptForAFollowerWithinBounds(t *testing.T) {
 		{"deposed", func(r *Replica) { r.lead.Store(&leadership{}) }, 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := &Replica{host: &Host{}, machine: &machine{state: &fixedSizeMachine{}, log: retention{entries: 900}}}
+			r := &Replica{host: &Host{}, machine: &machine{log: retention{entries: 900}}}
 			r.lead.Store(&leadership{mine: true})
 			r.machine.lagging.Sending(&pb.Chunk{ReplicaID: 2, Index: 100})
 			x.then(r)

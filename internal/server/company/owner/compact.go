@@ -68,7 +68,7 @@ func (r *recentSizes) countWithin(limit uint64) (n uint64) {
 }
 
 // slack returns how many bytes of entries a log may hold after a snapshot and still count as short. c.mu is held.
-func (c *machine) slack() uint64 { return max(minSlackBytes, c.state.Bytes()/slackDivisor) }
+func (c *machine) slack() uint64 { return max(minSlackBytes, c.stateBytes/slackDivisor) }
 
 // entriesToKeep returns how many entries a snapshot leaves in the log for lagging followers. It keeps at most half of those since
 // the previous snapshot, so that the older log file can be deleted. An idle replica with a small state keeps none: its followers
@@ -76,8 +76,8 @@ func (c *machine) slack() uint64 { return max(minSlackBytes, c.state.Bytes()/sla
 func (c *machine) entriesToKeep() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	idle := time.Since(c.log.applied) >= c.snapshotGap     // no entry was applied for the usual time between two snapshots
-	if idle && c.log.size(c.state.Bytes()) < tanFileSize { // the expected size of a snapshot is below that of one log file
+	idle := time.Since(c.log.applied) >= c.snapshotGap  // no entry was applied for the usual time between two snapshots
+	if idle && c.log.size(c.stateBytes) < tanFileSize { // the expected size of a snapshot is below that of one log file
 		return 0
 	}
 	return min(c.recent.countWithin(c.slack()), (c.log.entries+1)/2)
@@ -176,7 +176,7 @@ func (h *Host) snapshotLoop() {
 func (h *Host) snapshot(r *Replica) {
 	c := r.machine
 	c.mu.RLock()
-	timeout := snapshotTimeout + time.Duration(c.state.Bytes()/slowestSave)*time.Second
+	timeout := snapshotTimeout + time.Duration(c.stateBytes/slowestSave)*time.Second
 	c.mu.RUnlock()
 	ctx, cancel := wait.Within(h.ctx, timeout)
 	defer cancel()
@@ -210,7 +210,7 @@ func (h *Host) snapshot(r *Replica) {
 	c.lastSnapshotEnd.Store(time.Now().UnixNano())
 	c.lagging.waiting.Store(0)
 	c.snapshotPending.Store(false)
-	if c.log.dueWhenIdle(c.state.Bytes()) { // requestSnapshot has ignored all requests while this snapshot was pending
+	if c.log.dueWhenIdle(c.stateBytes) { // requestSnapshot has ignored all requests while this snapshot was pending
 		c.idleTimer.Reset(c.snapshotGap)
 	}
 }

@@ -104,10 +104,12 @@ func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error 
 		return err
 	}
 
-	// A held replica queues the messages of an update once that is saved. For any other replica, capture does nothing.
+	// A held replica queues the messages of an update once that is saved. For any other replica, capture does nothing. The
+	// committed entries are due only now, so that a slow disk does not make the replica seem stuck.
 	for i := range updates {
 		if r := l.replica(updates[i].ShardID, updates[i].ReplicaID); r != nil {
 			r.capture(updates[i].Messages)
+			r.applyWatch.expect(updates[i].CommittedEntries)
 		}
 	}
 	return nil

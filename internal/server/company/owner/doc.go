@@ -77,6 +77,11 @@
 //	OWNER18 A leader steps down before Raft sees a message from a newer leader, however late Dragonboat reports the change.
 //	OWNER19 A node exits with one line that says why if its leader's log contradicts an entry that it knows to be committed.
 //
+//	OWNER23 A replica whose state is damaged is withdrawn. It answers nothing from that state, applies nothing to it, and saves
+//	    and sends no snapshot. An entry that meets the damage has no result.
+//	OWNER24 A replica that is started in place of a withdrawn one hides its state until it has applied as much as that had.
+//	OWNER25 A leader that is withdrawn, or that has applied none of its committed entries for some seconds, resigns.
+//
 // leaseguard.go states OWNER11 to OWNER16, and longlease.go OWNER20 to OWNER22, which make leader leases safe.
 // acks.go states ACKS1 to ACKS3, which cover `--acks all`.
 //
@@ -102,10 +107,10 @@
 //
 // # Goroutines
 //
-// Each Replica has its proposal and read workers, and one goroutine each for lease renewal, key expiry and compacting values.
-// Replica.stop ends them. The Host has one goroutine that ticks, one that requests snapshots, one for OWNER21 and one that waits
-// for a disk failure. Close ends these and Dragonboat's own. After a disk failure, Close leaves Dragonboat running, because
-// goroutines that are blocked in it end only with the process.
+// Each Replica has its proposal and read workers, and one goroutine each for lease renewal, resigning, key expiry and compacting
+// values. Replica.stop ends them. The Host has one goroutine that ticks, one that requests snapshots, one for OWNER21 and one
+// that waits for a disk failure. Close ends these and Dragonboat's own. After a disk failure, Close leaves Dragonboat running,
+// because goroutines that are blocked in it end only with the process.
 //
 // Next: package node, which starts the owners of one process.
 package owner

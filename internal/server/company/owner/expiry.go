@@ -115,17 +115,23 @@ func (c *machine) noteDeadline() {
 // readNow answers a read at the present time. If the read meets an overdue key, it returns nil and that time.
 func (r *Replica) readNow(m *message.Message) (a *message.Message, now uint64) {
 	c := r.machine
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if c.deadline.Load() == 0 && c.expiry.locks.none() { // nothing expires
-		return c.state.Read(m), 0
-	}
+	err := r.View(func(state Machine) {
+		if c.deadline.Load() == 0 && c.expiry.locks.none() { // nothing expires
+			a = state.Read(m)
+			return
+		}
 
-	now = r.WallClock()
-	if m.Op == message.GATHER { // a GATHER skips overdue keys, so it never has to wait
-		return c.state.(*Heap).GatherAt(m, now), now
+		now = r.WallClock()
+		if m.Op == message.GATHER { // a GATHER skips overdue keys, so it never has to wait
+			a = state.(*Heap).GatherAt(m, now)
+		} else {
+			a = state.(*Heap).ReadAt(m, now)
+		}
+	})
+	if err != nil {
+		return m.Answer(message.Retry, c.withdrawnText()), 0
 	}
-	return c.state.(*Heap).ReadAt(m, now), now
+	return a, now
 }
 
 // answerRead sends the result of readNow, or delays the read if there is none.
@@ -180,7 +186,9 @@ func (r *Replica) retryReads() (remain bool) {
 	r.host.cfg.BatchReplies(func() {
 		for _, d := range all {
 			var a *message.Message
-			r.View(func(m Machine) { a = m.(*Heap).ReadAt(d.m, d.now) })
+			if r.View(func(m Machine) { a = m.(*Heap).ReadAt(d.m, d.now) }) != nil {
+				a = d.m.Answer(message.Retry, r.machine.withdrawnText())
+			}
 
 			l := r.lead.Load()
 			switch {
@@ -204,6 +212,9 @@ func (r *Replica) retryReads() (remain bool) {
 func (r *Replica) AwaitExpiry(ctx context.Context) error {
 	now := r.WallClock()
 	for first := true; ; first = false {
+		if r.machine.withdrawn() {
+			return r.machine.errWithdrawn()
+		}
 		if next := r.machine.deadline.Load(); next == 0 || next > now {
 			return nil
 		}
@@ -218,7 +229,9 @@ func (r *Replica) AwaitExpiry(ctx context.Context) error {
 
 // untilExpiry returns the time until the next key or lock expires, but at most clockRecheck. It reports false if nothing expires.
 func (r *Replica) untilExpiry() (until time.Duration, expires bool) {
-	r.View(func(Machine) { until, expires = r.machine.expiry.locks.untilNext() })
+	if r.View(func(Machine) { until, expires = r.machine.expiry.locks.untilNext() }) != nil {
+		return clockRecheck, false
+	}
 	if !expires {
 		until = clockRecheck
 	}
@@ -246,7 +259,9 @@ func (r *Replica) restartLockTimers() {
 // blocked says that others are left, either because they cannot be removed yet or because they were too many.
 func (r *Replica) reap() (removed uint64, blocked bool) {
 	var reaps []*message.Message
-	r.View(func(m Machine) { reaps = m.(*Heap).Reaps(r.WallClock(), reapsAtOnce) })
+	if r.View(func(m Machine) { reaps = m.(*Heap).Reaps(r.WallClock(), reapsAtOnce) }) != nil {
+		return 0, false
+	}
 
 	replies := make(chan *message.Message, len(reaps))
 	for _, m := range reaps {

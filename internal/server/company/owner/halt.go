@@ -1,8 +1,10 @@
 package owner
 
 import (
+	"errors"
 	"fmt"
 
+	"dmalloc/internal/core/company"
 	"dmalloc/message"
 )
 
@@ -45,4 +47,15 @@ func (c *machine) stop(what string, cause error) error {
 		c.halt(err)
 	}
 	return err
+}
+
+// refuseSnapshot handles a Raft snapshot that Load has refused. One that is corrupt, although its file is intact, was saved from
+// a damaged state. That costs only this replica, which other owners can replace. Any other refusal ends the node.
+func (c *machine) refuseSnapshot(cause error) error {
+	_, otherVersion := errors.AsType[company.VersionError](cause)
+	if otherVersion || message.CodeOf(cause) != message.Corrupt {
+		return c.stop("a snapshot", cause)
+	}
+	c.setWithdrawal(&Withdrawal{What: "its Raft snapshot", By: message.FoundBySnapshot, Stored: cause})
+	return nil
 }

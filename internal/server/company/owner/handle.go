@@ -33,7 +33,7 @@ func (h *machineHandle) PrepareSnapshot() (any, error) {
 	if c := h.open.Load(); c != nil {
 		return c.PrepareSnapshot()
 	}
-	return nil, sm.ErrSnapshotStopped
+	return nil, nil // Dragonboat would panic at an error here, so SaveSnapshot refuses instead
 }
 
 func (h *machineHandle) SaveSnapshot(s any, w io.Writer, files sm.ISnapshotFileCollection, done <-chan struct{}) error {

@@ -84,8 +84,13 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 
 // awaitApplied waits until another owner has reached this owner's current applied index, and tells it the cause of the transfer.
 func (r *Replica) awaitApplied(ctx context.Context, o message.Owner, cause string) error {
+	return r.awaitIndex(ctx, o, r.machine.applied.Load(), cause)
+}
+
+// awaitIndex is awaitApplied for a given Raft index.
+func (r *Replica) awaitIndex(ctx context.Context, o message.Owner, applied uint64, cause string) error {
 	r.keepActive() // an idle group sends nothing, so wake it
-	index := globalIndex(r.Generation, r.machine.applied.Load())
+	index := globalIndex(r.Generation, applied)
 	for {
 		m := message.New(message.APPLIED)
 		m.Company = r.ID

@@ -49,6 +49,8 @@ type Config struct {
 	// OnLeader is called when a company's leader changes. node is NoNode while there is no leader. The calls come from Dragonboat's
 	// event goroutine, or from SetReplicaNodes if the leader's node was unknown before.
 	OnLeader func(id message.CompanyID, term uint64, node message.NodeID)
+	// OnWithdrawal, if not nil, is called when a replica has been withdrawn. It must not block or take the replica's locks.
+	OnWithdrawal func()
 	// OnBallot, if not nil, is called for each vote request and vote that is sent or received. It must not block.
 	OnBallot func(election.Ballot)
 	// OnVote, if not nil, is called for each vote that is sent or received while TraceVotes is on. It must not block.
@@ -152,6 +154,7 @@ type Host struct {
 
 	queued atomic.Int64 // bytes of data in the queues of all replicas
 
+	stuckAfter  time.Duration // the constant stuckAfter, except in tests
 	snapshotGap time.Duration // the constant snapshotGap, unless the setting Thresholds.RaftIdleMS overrides it
 
 	snapshotRequests chan message.CompanyID // companies that need a snapshot; a request that finds it full is dropped
@@ -181,6 +184,9 @@ func (cfg *Config) setDefaults() {
 	}
 	if cfg.Weight == nil {
 		cfg.Weight = func(message.CompanyID) int { return 1 }
+	}
+	if cfg.OnWithdrawal == nil {
+		cfg.OnWithdrawal = func() {}
 	}
 	if cfg.BatchReplies == nil {
 		cfg.BatchReplies = func(answer func()) { answer() }
@@ -273,6 +279,7 @@ func newHost(cfg Config, disk *diskGuard) (*Host, error) {
 		disk:              disk,
 		meter:             disk.meter,
 		traffic:           &traffic{},
+		stuckAfter:        stuckAfter,
 		snapshotGap:       cmp.Or(configuredGap, snapshotGap),
 	}
 	h.clock.Source = cfg.Uptime
@@ -407,7 +414,7 @@ func (h *Host) Prepare(assignments ...Assignment) error {
 	})
 }
 
-// Start starts a replica of a company. state must be empty.
+// Start starts a replica of a company. state must be empty. If the replica is suspended, the new one takes its place.
 func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 	// Record the founders' nodes, so that a report of the first leader can be resolved to a node.
 	members := h.founders(assignment)
@@ -426,6 +433,10 @@ func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 	// Register the replica before Dragonboat starts it, because the layers of the log and the transport look it up.
 	m := h.newMachine(assignment, state)
 	r := newReplica(h, assignment, m)
+	suspended := h.findReplica(r.shard(), r.Replica)
+	if suspended != nil {
+		r.succeed(suspended)
+	}
 	h.mu.Lock()
 	h.replicas[assignment.Company].Store(r)
 	h.mu.Unlock()
@@ -449,7 +460,7 @@ func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 	})
 	if err != nil {
 		h.mu.Lock()
-		h.replicas[assignment.Company].Store(nil)
+		h.replicas[assignment.Company].Store(suspended)
 		h.mu.Unlock()
 		r.stop()
 		return nil, fmt.Errorf("start replica %d of company %s: %w", assignment.Replica, assignment.Company, err)
@@ -475,6 +486,8 @@ func (h *Host) newMachine(assignment Assignment, state Machine) *machine {
 		tracer:        &h.tracer,
 		meter:         h.meter,
 		state:         state,
+		stateBytes:    state.Bytes(),
+		closed:        make(chan struct{}),
 		waiting:       map[uint64]chan []company.Result{},
 	}
 	h.initSnapshotTrigger(m, assignment.Company)
@@ -519,6 +532,9 @@ func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, repli
 		err := h.nh.StopReplica(shard, replica)
 		if err != nil && !errors.Is(err, dragonboat.ErrShardNotFound) {
 			return err
+		}
+		if running && r.filesDamaged.Load() {
+			h.log.abandon(shard, replica)
 		}
 		if err := h.log.prepareRemoval(shard, replica); err != nil { // does most of the syncs while other replicas still run
 			return err
@@ -670,6 +686,11 @@ func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
 	}
 
 	if r := h.Replica(id); r != nil && r.Replica == info.ReplicaID {
+		if info.LeaderID == r.Replica && r.machine.withdrawn() { // it leads only in Raft, until it has resigned
+			node = message.NoNode
+			info.LeaderID = 0
+			wait.Signal(r.unfit)
+		}
 		mine := info.LeaderID == info.ReplicaID && node != message.NoNode
 		r.setLeader(node, term, mine)
 	}

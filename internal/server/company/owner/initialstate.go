@@ -15,6 +15,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/server/company/owner/catchup"
 	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
@@ -85,23 +86,23 @@ func (h *Host) WriteInitialState(id message.CompanyID, replica uint64) error {
 		}
 		defer releaseSnapshot(state)
 		defer h.meter.KeepBusy()() // the node counts as busy until this function returns
-		return h.saveInitialState(id, h.initialStatePath(id, replica), state)
+		return h.saveInitialState(r.machine, h.initialStatePath(id, replica), state)
 	})
 }
 
 const initialStateBufferSize = 1 << 20
 
-// saveInitialState writes a file atomically and durably.
-func (h *Host) saveInitialState(id message.CompanyID, path string, state io.WriterTo) error {
+// saveInitialState writes a snapshot of c's state to a file, atomically and durably.
+func (h *Host) saveInitialState(c *machine, path string, state io.WriterTo) error {
 	f, err := h.disk.fs.Create(path + ".tmp")
 	if err != nil {
 		return fmt.Errorf("write the seed file: %w", err)
 	}
 
 	write := func(w io.Writer) error {
-		counted := &catchup.Stream{W: w, Meter: h.meter, Stage: catchup.Saving, Company: id}
+		counted := &catchup.Stream{W: w, Meter: h.meter, Stage: catchup.Saving, Company: c.id}
 		out := bufio.NewWriterSize(counted, initialStateBufferSize)
-		if _, err := state.WriteTo(out); err != nil {
+		if err := c.writeSnapshot(state, out); err != nil {
 			return err
 		}
 		return out.Flush()
@@ -135,7 +136,8 @@ func (h *Host) loadInitialState(assignment Assignment, state Machine) error {
 			"such as the undo snapshot in `snap ls`"
 	}
 
-	return h.disk.run(func() error {
+	return h.disk.run(func() (err error) {
+		defer integrity.Catch(&err) // the start fails, and the next attempt has a new state
 		defer h.meter.KeepBusy()()
 		var install func()
 		f, err := open()
@@ -183,6 +185,9 @@ func (c *machine) noteSnapshot(index uint64) {
 func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.Entry)) (io.WriterTo, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.withdrawn() || c.replaying() {
+		return nil, c.errWithdrawn()
+	}
 	s, ok := c.state.(initialStateSource)
 	if !ok {
 		return nil, message.Errorf(message.Unsupported, "company %s cannot start a new generation", c.id)
@@ -211,11 +216,15 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 		}
 	}
 
-	for i, b := range batches {
-		c.state.ApplyTo(new(company.Applied), globalIndex(c.generation, entries[i].Index), b)
-	}
-	c.retired = true
-	return s.InitialState(), nil
+	var initial io.WriterTo
+	err := c.guard(message.FoundByWrite, func() {
+		for i, b := range batches {
+			c.state.ApplyTo(new(company.Applied), globalIndex(c.generation, entries[i].Index), b)
+		}
+		c.retired = true
+		initial = s.InitialState()
+	})
+	return initial, err
 }
 
 // command returns the proposed command of an entry, or nil if Raft created the entry itself.

@@ -61,7 +61,7 @@ func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, err
 		if err := h.WriteInitialState(1, 2); err != nil {
 			return fail(err)
 		}
-		if err := h.saveInitialState(1, removed, image("x")); err != nil {
+		if err := h.saveInitialState(&machine{id: 1}, removed, image("x")); err != nil {
 			return fail(err)
 		}
 	}

@@ -206,7 +206,7 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 
 	select {
 	case res := <-state.ResultC():
-		ok := res.Completed()
+		ok := res.Completed() && !r.machine.withdrawn() // a withdrawn replica only pretends to apply entries
 		state.Release()
 		if ok {
 			length := max(r.host.lease, stopOffers())

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"math/rand/v2"
 	"sync"
@@ -12,9 +13,11 @@ import (
 
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/core/observe/trace"
 	"dmalloc/internal/server/company/owner/catchup"
 	"dmalloc/internal/server/company/owner/rafttrace"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -118,14 +121,19 @@ type machine struct {
 	backlog         catchup.Backlog               // as a follower: the entries that it has received but not applied
 	lagging         lagging                       // as a leader: the followers that are far behind
 
-	mu      sync.RWMutex // guards state; held exclusively to apply an entry or install a snapshot
-	state   Machine
-	retired bool // retire has handed the state to a new generation, so no more entries of this group are applied
+	mu         sync.RWMutex // guards state; held exclusively to apply an entry or install a snapshot
+	state      Machine      // reached through view and alter (withdraw.go); nil once Replica.Suspend has discarded it
+	stateBytes uint64       // state.Bytes() after the last change, for code that must also work while the state is damaged
+	retired    bool         // retire has handed the state to a new generation, so no more entries of this group are applied
 	// snapshotted is the Raft index of the newest snapshot that was taken or loaded. It exceeds applied if the snapshot ends with
 	// entries that the state never sees, such as membership changes.
 	snapshotted uint64
 
+	closed     chan struct{}              // closed when Dragonboat no longer uses the machine
 	withdrawal atomic.Pointer[Withdrawal] // nil unless the state is damaged (withdraw.go)
+	// replayTo is the Raft index that a withdrawn predecessor in this process had applied, or 0. Until this machine has reached it,
+	// the state is hidden and the observer hears nothing, so that nobody sees the company go back in time (OWNER24).
+	replayTo uint64
 
 	// applied is the Raft index of the last applied entry. Update and RecoverFromSnapshot write it, and anyone may read it.
 	applied atomic.Uint64
@@ -245,25 +253,28 @@ func (c *machine) applyEntry(entries []sm.Entry, i int, now time.Time) error {
 		return c.stop(entryName(e.Index), err)
 	}
 
+	mine := b.Origin == c.origin // this process proposed the entry
+	replayed := c.replaying()
+	executed := false
 	c.mu.Lock()
-	if c.retired {
-		c.mu.Unlock()
+	if !c.retired && !c.withdrawn() {
+		index := globalIndex(c.generation, e.Index)
+		c.tracer.Applying(c.id, index, i, len(entries), b)
+		executed = c.guard(message.FoundByWrite, func() {
+			c.execute(index, b, mine)
+			c.noteApplied(index, uint64(len(e.Cmd))+entryOverhead, now)
+		}) == nil
+	}
+	c.mu.Unlock()
+	if !executed { // Dragonboat counts the entry as applied, but c.applied does not, and nobody gets a part of its results
 		return nil
 	}
-	index := globalIndex(c.generation, e.Index)
-	c.tracer.Applying(c.id, index, i, len(entries), b)
-	mine := b.Origin == c.origin // this process proposed the entry
-	if mine {
-		c.acquireResults()
-	}
-	c.output.NoWaiter = !mine // lets the state omit what only a reply needs
-	c.state.ApplyTo(&c.output, index, b)
-	c.noteApplied(index, uint64(len(e.Cmd))+entryOverhead, now)
-	c.changes.Add(uint64(len(b.Messages)))
-	c.mu.Unlock()
 
 	c.applied.Store(e.Index)
-	if c.observer != nil {
+	switch {
+	case replayed:
+		c.announceState()
+	case c.observer != nil:
 		c.observer.Applied(c.id, &c.output)
 	}
 	if mine {
@@ -275,40 +286,73 @@ func (c *machine) applyEntry(entries []sm.Entry, i int, now time.Time) error {
 	return nil
 }
 
+// execute applies a batch to the state, and leaves what that has produced in c.output. c.mu is held.
+func (c *machine) execute(index uint64, b *message.Batch, mine bool) {
+	if mine {
+		c.acquireResults()
+	}
+	c.output.NoWaiter = !mine // lets the state omit what only a reply needs
+	c.state.ApplyTo(&c.output, index, b)
+	if !c.replaying() {
+		c.changes.Add(uint64(len(b.Messages)))
+	}
+}
+
+// announceState tells those who follow the state that it has been replaced, unless it is still hidden (OWNER24).
+func (c *machine) announceState() {
+	if c.replaying() {
+		return
+	}
+	wait.Signal(c.expiry.wake)
+	if c.observer != nil {
+		c.observer.Restored(c.id)
+	}
+}
+
 // noteApplied tells key expiry, checksums, log retention and progress about an entry that has just been applied. index is its
 // global index, and size is its size in the log. c.mu is held.
 func (c *machine) noteApplied(index, size uint64, now time.Time) {
+	c.stateBytes = c.state.Bytes()
 	c.noteDeadline()
 	c.checksums.applied(index, c.state)
 	c.recent.add(size)
 	c.log.add(size, now)
-	c.log.observe(c.state.Bytes())
+	c.log.observe(c.stateBytes)
 	c.progress.add(index, now)
 }
 
 const entryOverhead = 64 // bytes of log an entry costs besides its command
 
-// tryRead serves a read without blocking. It returns nil if the state is locked for writing.
-func (c *machine) tryRead(m *message.Message) *message.Message {
+// tryRead serves a read without blocking. It returns nil if the state is locked for writing, or cannot be used.
+func (c *machine) tryRead(m *message.Message) (a *message.Message) {
 	if !c.mu.TryRLock() {
 		return nil
 	}
 	defer c.mu.RUnlock()
-	return c.state.Read(m)
+	if c.enter(message.FoundByRead, func(state Machine) { a = state.Read(m) }) != nil {
+		return nil
+	}
+	return a
 }
 
-// PrepareSnapshot captures the state between two entries, for SaveSnapshot.
-func (c *machine) PrepareSnapshot() (any, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	// Restart the statistics of the log, and note the baseline for measuring the memory that the snapshot keeps alive.
-	c.log.begin(c.state.Bytes(), time.Now())
-	c.saving.prepare(c.state)
-	return c.state.Snapshot(), nil
+// PrepareSnapshot captures the state between two entries, for SaveSnapshot. Dragonboat panics at any error from it, even
+// ErrSnapshotStopped. A state that cannot be used therefore yields nil, which SaveSnapshot refuses.
+func (c *machine) PrepareSnapshot() (snapshot any, _ error) {
+	_ = c.alter(message.FoundBySnapshot, func(state Machine) {
+		// Restart the statistics of the log, and note the baseline for measuring the memory that the snapshot keeps alive.
+		c.log.begin(c.stateBytes, time.Now())
+		c.saving.prepare(state)
+		snapshot = state.Snapshot()
+	})
+	return snapshot, nil
 }
 
 // SaveSnapshot writes what PrepareSnapshot has captured, while further entries are applied.
 func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection, done <-chan struct{}) error {
+	if s == nil {
+		return sm.ErrSnapshotStopped
+	}
+
 	// The snapshot counts as active only from here on, because Dragonboat may prepare one and never save it.
 	c.mu.Lock()
 	c.saving.count++
@@ -339,7 +383,10 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 		Stop:    done,
 		Stopped: sm.ErrSnapshotStopped,
 	}
-	_, err := s.(io.WriterTo).WriteTo(counted)
+	err := c.writeSnapshot(s.(io.WriterTo), counted)
+	if c.withdrawn() { // whoever has found the damage, it may be in the snapshot
+		return sm.ErrSnapshotStopped
+	}
 	if err == nil {
 		c.mu.Lock()
 		c.log.complete(counted.Bytes) // records the snapshot's actual size
@@ -348,8 +395,25 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 	return err
 }
 
+// writeSnapshot writes a snapshot of the state. If that meets damage, it withdraws the replica.
+func (c *machine) writeSnapshot(s io.WriterTo, w io.Writer) (err error) {
+	if withdrawn := c.guard(message.FoundBySnapshot, func() { _, err = s.WriteTo(w) }); withdrawn != nil {
+		return withdrawn
+	}
+	if damage, ok := errors.AsType[*integrity.Damage](err); ok {
+		c.withdraw(message.FoundBySnapshot, damage)
+	}
+	return err
+}
+
 // RecoverFromSnapshot replaces the state with a snapshot: the replica's own after a start, or one from the leader.
+//
+// A withdrawn replica ignores the snapshot as it ignores entries. It must not return ErrSnapshotStopped, which Dragonboat allows
+// only once done is closed: it would pass on the entries after the snapshot, and panic at the gap.
 func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-chan struct{}) error {
+	if c.withdrawn() {
+		return nil
+	}
 	defer c.meter.KeepBusy()()    // the node counts as busy until this function returns
 	c.backlog.Loading.Store(true) // so that flow control does not take the pause for a stall
 	defer c.backlog.Loading.Store(false)
@@ -362,51 +426,67 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-c
 		Stop:    done,
 		Stopped: sm.ErrSnapshotStopped,
 	}
-	install, err := c.state.Load(counted) // without the lock, so that status requests are served; no entry is applied meanwhile
+	var install func()
+	var err error
+	// Load runs without the lock, so that status requests are served. No entry is applied meanwhile.
+	if c.guard(message.FoundBySnapshot, func() { install, err = c.state.Load(counted) }) != nil {
+		return nil
+	}
 	if err != nil {
 		select {
 		case <-done:
 			return sm.ErrSnapshotStopped
 		default:
-			return c.stop("a snapshot", err)
+			return c.refuseSnapshot(err)
 		}
 	}
 
 	c.mu.Lock()
-	install()
-	// Record the estimated and the actual size of the snapshot, from which c.log predicts the size of the next.
-	c.log.estimated = c.state.Bytes()
-	c.log.complete(counted.Bytes)
-	c.noteDeadline()
-	c.applied.Store(raftIndex(c.generation, c.state.Index()))
-	c.progress.add(globalIndex(c.generation, c.applied.Load()), time.Now())
+	err = c.guard(message.FoundBySnapshot, func() {
+		install()
+		c.noteLoaded(counted.Bytes)
+	})
 	c.mu.Unlock()
+	if err != nil {
+		return nil
+	}
 
 	c.tracer.Local(trace.Restore, c.id, 0, globalIndex(c.generation, c.applied.Load()), message.NoNode)
 	c.notifyApplied()
-	if c.observer != nil {
-		c.observer.Restored(c.id)
-	}
+	c.announceState()
 	return nil
+}
+
+// noteLoaded is like noteApplied, for a snapshot of the given size that has just been installed. c.mu is held.
+func (c *machine) noteLoaded(size uint64) {
+	c.stateBytes = c.state.Bytes()
+	// Record the estimated and the actual size of the snapshot, from which c.log predicts the size of the next.
+	c.log.estimated = c.stateBytes
+	c.log.complete(size)
+	c.noteDeadline()
+	c.applied.Store(raftIndex(c.generation, c.state.Index()))
+	c.progress.add(globalIndex(c.generation, c.applied.Load()), time.Now())
 }
 
 // reload is a test aid. It replaces the state with a snapshot of itself, as if the leader had sent one. If snapshots omit part
 // of the state, this replica then differs from the others, and the test notices. Injected faults alone would rarely make a
 // replica load a snapshot of a short-lived state, such as that between the steps of a two-phase commit.
 func (c *machine) reload() error {
-	c.mu.Lock()
-	s := c.state.Snapshot()
-	c.mu.Unlock()
+	var s io.WriterTo
+	if c.alter(message.FoundBySnapshot, func(state Machine) { s = state.Snapshot() }) != nil {
+		return nil
+	}
 	defer releaseSnapshot(s)
 
 	var saved bytes.Buffer
-	if _, err := s.WriteTo(&saved); err != nil {
+	if err := c.writeSnapshot(s, &saved); err != nil && !c.withdrawn() {
 		return c.stop("a snapshot", err)
 	}
 	return c.RecoverFromSnapshot(&saved, nil, nil)
 }
 
 func (c *machine) Close() error {
+	close(c.closed)
 	if c.idleTimer != nil {
 		c.idleTimer.Stop()
 	}

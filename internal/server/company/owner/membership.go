@@ -219,7 +219,7 @@ func (r *Replica) SendHeartbeat(to message.Owner, incarnation uint64) {
 // HasCapacity reports whether the replica has ever had a capacity. A company that is founded at run time starts without one.
 func (r *Replica) HasCapacity() bool {
 	if !r.sized.Load() {
-		r.View(func(m Machine) {
+		_ = r.View(func(m Machine) { // without a state, the answer stays as it is
 			if h, ok := m.(*Heap); ok && h.Company.Status().Capacity > 0 {
 				r.sized.Store(true)
 			}
@@ -231,10 +231,10 @@ func (r *Replica) HasCapacity() bool {
 // NeedsResize reports whether a CAPACITY request for the given target would change the company's capacity. The company adjusts a
 // target to its limits, so the comparison uses the adjusted value.
 func (r *Replica) NeedsResize(to uint64) (needed bool) {
-	r.View(func(m Machine) {
+	err := r.View(func(m Machine) {
 		if h, ok := m.(*Heap); ok {
 			needed = h.Company.ClampCapacity(to) != h.Company.Status().Capacity
 		}
 	})
-	return needed
+	return needed && err == nil
 }

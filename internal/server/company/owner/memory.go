@@ -15,17 +15,21 @@ type Memory struct {
 func (r *Replica) Memory() Memory {
 	m := Memory{Log: r.writes.memoryUse() + r.reads.memoryUse() + uint64(max(0, r.inFlightBytes.Load()))}
 
-	r.machine.mu.RLock()
-	defer r.machine.mu.RUnlock()
-	h, ok := r.machine.state.(*Heap)
-	if !ok { // the directory
-		m.Tables = r.machine.state.Bytes()
+	if r.applyWatch.stuck.Load() { // it may never release its lock
 		return m
 	}
-	c := h.Company.Memory()
-	m.Pages = c.Pages
-	m.Tables = c.Tables
-	m.Snapshots = r.machine.saving.pinnedBytes(c)
+
+	_ = r.View(func(state Machine) { // the state of a withdrawn replica is about to be freed
+		h, ok := state.(*Heap)
+		if !ok { // the directory
+			m.Tables = state.Bytes()
+			return
+		}
+		c := h.Company.Memory()
+		m.Pages = c.Pages
+		m.Tables = c.Tables
+		m.Snapshots = r.machine.saving.pinnedBytes(c)
+	})
 	return m
 }
 
@@ -62,5 +66,5 @@ func (r *Replica) NextSnapshotSize() uint64 {
 	if c.saving.count > 0 {
 		return 0
 	}
-	return c.log.size(c.state.Bytes())
+	return c.log.size(c.stateBytes)
 }

@@ -57,13 +57,17 @@ type Replica struct {
 	Generation uint64 // of the company
 	Replica    uint64 // Raft's ID for this replica
 
-	host       *Host
-	machine    *machine
-	lead       atomic.Pointer[leadership] // never nil
-	workers    sync.WaitGroup
-	stopped    chan struct{} // closed by stop
-	fragmented chan struct{} // capacity 1; wakes compactValuesLoop
-	ticking    tickState     // guarded by the tick scheduler's mu
+	host         *Host
+	machine      *machine
+	lead         atomic.Pointer[leadership] // never nil
+	workers      sync.WaitGroup
+	stopped      chan struct{} // closed by stop
+	filesDamaged atomic.Bool   // CheckFiles has failed
+	stopOnce     sync.Once
+	unfit        chan struct{} // capacity 1; wakes resignLoop
+	applyWatch   applyWatch    // notices that it is stuck
+	fragmented   chan struct{} // capacity 1; wakes compactValuesLoop
+	ticking      tickState     // guarded by the tick scheduler's mu
 
 	// Requests:
 	session         *client.Session // a no-op session: the company deduplicates requests itself
@@ -116,6 +120,7 @@ func newReplica(h *Host, assignment Assignment, m *machine) *Replica {
 		reads:      newQueue(&h.queued),
 		stopped:    make(chan struct{}),
 		renewal:    make(chan struct{}, 1),
+		unfit:      make(chan struct{}, 1),
 		fragmented: make(chan struct{}, 1),
 	}
 	m.onWithdrawal = r.onWithdrawal
@@ -148,6 +153,7 @@ func (r *Replica) start() {
 		r.startProposer()
 	}
 	r.workers.Go(r.renewLoop)
+	r.workers.Go(r.resignLoop)
 	if isDirectory := r.ID == 0; !isDirectory { // the directory has neither keys nor arenas
 		r.workers.Go(r.expiryLoop)
 		r.workers.Go(r.compactValuesLoop)
@@ -161,8 +167,10 @@ func (r *Replica) startProposer() {
 	r.workers.Go(func() { r.runWorker(r.writes, r.propose) })
 }
 
-// stop replies to all pending requests, and waits for the replica's goroutines to end.
-func (r *Replica) stop() {
+// stop replies to all pending requests, and waits for the replica's goroutines to end. It may be called again.
+func (r *Replica) stop() { r.stopOnce.Do(r.shutDown) }
+
+func (r *Replica) shutDown() {
 	close(r.stopped)
 	left := append(r.writes.close(), r.reads.close()...)
 	for _, q := range left {
@@ -449,6 +457,9 @@ var catchUpTimeouts = backoff.Exponential{First: 300 * time.Millisecond, Max: en
 func (r *Replica) CatchUp(ctx context.Context) error {
 	timeout := catchUpTimeouts.First
 	for {
+		if r.machine.withdrawn() {
+			return r.machine.errWithdrawn()
+		}
 		if r.lead.Load().known {
 			if r.tryReadIndex(ctx, timeout) {
 				return nil
@@ -483,7 +494,7 @@ func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool 
 	select {
 	case res := <-state.ResultC():
 		state.Release()
-		return res.Completed()
+		return res.Completed() && !r.machine.withdrawn() // a withdrawn replica only pretends to apply entries
 	case <-ctx.Done():
 	case <-holdBegins: // the fault `raft hold` has begun; without ticks, the ReadIndex would not time out
 	}
@@ -608,7 +619,10 @@ func (r *Replica) Status() message.ReplicaStatus {
 		s.Leader = &node
 	}
 
-	r.View(func(m Machine) {
+	if s.State = r.whyNotServing(); s.State != "" { // a stuck replica may never release its lock
+		return s
+	}
+	err := r.View(func(m Machine) {
 		s.Earlier = new(r.machine.progress.earlier(time.Now())) // a replica that has not reached this index is lagging
 		if h, ok := m.(*Heap); ok {
 			c := h.Company.Status()
@@ -621,7 +635,21 @@ func (r *Replica) Status() message.ReplicaStatus {
 			s.InTables = h.Company.InTables()
 		}
 	})
+	if err != nil {
+		s.State = r.whyNotServing()
+	}
 	return s
+}
+
+// whyNotServing returns ReplicaStatus.State.
+func (r *Replica) whyNotServing() string {
+	switch {
+	case r.machine.withdrawn() || r.machine.replaying():
+		return "it was found damaged, and is being repaired"
+	case r.applyWatch.stuck.Load():
+		return "it is stuck, and applies no committed entries"
+	}
+	return ""
 }
 
 // Transfer asks Raft to move the leadership to another replica, and does not wait. Under load, use HandOver. ErrSystemBusy is not

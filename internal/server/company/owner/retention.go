@@ -167,7 +167,7 @@ func (r *retention) complete(size uint64) {
 func (r *Replica) neededByFollowers(applied uint64) (entries uint64, postpone bool) {
 	c := r.machine
 	c.mu.RLock()
-	size := c.log.size(c.state.Bytes())
+	size := c.log.size(c.stateBytes)
 	log := c.log
 	c.mu.RUnlock()
 
@@ -188,7 +188,7 @@ func (r *Replica) neededByFollowers(applied uint64) (entries uint64, postpone bo
 // compactIfDue is called after entries were applied. It requests a snapshot if one is due.
 func (c *machine) compactIfDue() {
 	c.mu.RLock()
-	estimate := c.state.Bytes()
+	estimate := c.stateBytes
 	log := c.log
 	c.mu.RUnlock()
 
@@ -210,7 +210,7 @@ func (l *lagging) justPostponed() bool {
 // trigger it.
 func (c *machine) compactIfIdle() {
 	c.mu.RLock()
-	due := c.log.dueWhenIdle(c.state.Bytes()) && time.Since(c.log.applied) >= c.snapshotGap
+	due := c.log.dueWhenIdle(c.stateBytes) && time.Since(c.log.applied) >= c.snapshotGap
 	c.mu.RUnlock()
 	if due {
 		c.requestSnapshot()

@@ -13,6 +13,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
+
+	"dmalloc/internal/server/company/owner/tanlog"
 )
 
 const (
@@ -38,11 +40,13 @@ type rotatingLog struct {
 	raftio.ILogDB
 	create func(vfs.FS) (raftio.ILogDB, error) // creates a tan instance on a file system
 	fs     vfs.FS                              // the file system that Dragonboat has configured
+	dir    string                              // of tan's files, in fs
 	costly func() bool                         // reports that the disk is too slow for a rotation; may be nil
 
-	mu       sync.Mutex // guards the fields below
-	replicas map[replicaKey]*replicaLog
-	closed   bool
+	mu        sync.Mutex // guards the fields below
+	replicas  map[replicaKey]*replicaLog
+	abandoned map[replicaKey]bool // the logs that are damaged, and must be deleted without being opened
+	closed    bool
 }
 
 // replicaLog is the log of one replica.
@@ -82,10 +86,12 @@ func newRotatingLog(
 		return tan.Factory.Create(own, callback, dirs, low)
 	}
 	return &rotatingLog{
-		ILogDB:   db,
-		create:   create,
-		fs:       cfg.Expert.FS,
-		replicas: map[replicaKey]*replicaLog{},
+		ILogDB:    db,
+		create:    create,
+		dir:       filepath.Join(dirs[0], "tandb"),
+		fs:        cfg.Expert.FS,
+		replicas:  map[replicaKey]*replicaLog{},
+		abandoned: map[replicaKey]bool{},
 	}, nil
 }
 
@@ -259,6 +265,9 @@ func (l *rotatingLog) RemoveEntriesTo(shard, replica, index uint64) error {
 
 // RemoveNodeData rotates first, because tan deletes all files but the newest.
 func (l *rotatingLog) RemoveNodeData(shard, replica uint64) error {
+	if l.isAbandoned(shard, replica) {
+		return l.removeFiles(shard, replica)
+	}
 	return l.with(shard, replica, func(r *replicaLog) error {
 		if err := l.rotate(r); err != nil {
 			return err
@@ -337,9 +346,50 @@ func (l *rotatingLog) prepareStart(shard, replica uint64, join bool, members map
 
 // prepareRemoval does the rotation for RemoveNodeData.
 func (l *rotatingLog) prepareRemoval(shard, replica uint64) error {
+	if l.isAbandoned(shard, replica) {
+		return nil
+	}
 	err := l.with(shard, replica, l.rotate)
 	if err == nil {
 		_, err = l.GetSnapshot(shard, replica) // makes the new tan instance open its files
 	}
 	return err
+}
+
+// abandon closes a damaged log for good. tan opens a log in order to delete it, which would fail.
+func (l *rotatingLog) abandon(shard, replica uint64) {
+	_ = l.with(shard, replica, func(r *replicaLog) error { // nothing depends on the files any more
+		db := r.db
+		r.db = nil
+		r.closed = true
+		return db.Close()
+	})
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.abandoned[replicaKey{shard, replica}] = true
+}
+
+func (l *rotatingLog) isAbandoned(shard, replica uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.abandoned[replicaKey{shard, replica}]
+}
+
+// removeFiles durably deletes an abandoned log, and its bootstrap record.
+func (l *rotatingLog) removeFiles(shard, replica uint64) error {
+	for _, name := range []string{tanlog.Dir(shard, replica), tanlog.BootstrapFile(shard, replica)} {
+		path := filepath.Join(l.dir, name)
+		if err := l.fs.RemoveAll(path); err != nil {
+			return err
+		}
+		parent, err := l.fs.OpenDir(filepath.Dir(path))
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(parent.Sync(), parent.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -34,7 +34,9 @@ func (r *Replica) Space() (message.Layout, error) {
 	if err != nil {
 		return message.Layout{}, err
 	}
-	k.last = l.Space()
+	if err := r.Guard(message.FoundByRead, func() { k.last = l.Space() }); err != nil {
+		return message.Layout{}, err
+	}
 	k.last.AtMS = begin.UnixMilli()
 	k.next = time.Now().Add(spaceShare * time.Since(begin))
 	return k.last, nil
@@ -47,7 +49,9 @@ func (r *Replica) Map() (heapmap.Map, error) {
 	if err != nil {
 		return heapmap.Map{}, err
 	}
-	return source.Map(), nil
+	var m heapmap.Map
+	err = r.Guard(message.FoundByRead, func() { m = source.Map() })
+	return m, err
 }
 
 // LocalRows answers a SPACE request for rows from the replica's own state, whether or not the company has a leader.
@@ -57,12 +61,10 @@ func (r *Replica) LocalRows(m *message.Message) (*message.Message, error) {
 
 // captureHeap calls capture with exclusive access to the replica's state. capture must be quick: it returns a view that the
 // caller scans without the lock.
-func captureHeap[T any](r *Replica, capture func(*Heap) *T) (*T, error) {
-	r.machine.mu.Lock()
-	defer r.machine.mu.Unlock()
-	h, ok := r.machine.state.(*Heap)
-	if !ok {
+func captureHeap[T any](r *Replica, capture func(*Heap) *T) (view *T, err error) {
+	if r.ID == 0 {
 		return nil, message.Errorf(message.InvalidArgument, "company %s is the directory and has no addresses", r.ID)
 	}
-	return capture(h), nil
+	err = r.machine.alter(message.FoundByRead, func(m Machine) { view = capture(m.(*Heap)) })
+	return view, err
 }

@@ -136,6 +136,7 @@ func (p *tickScheduler) step() time.Duration {
 			continue
 		}
 
+		r.watchApplying(now)
 		l := r.lead.Load()
 		r.ticking.SetTimeout(p.electionTimeout(l, now))
 		p.electing = p.electing || !l.known

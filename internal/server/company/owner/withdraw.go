@@ -2,10 +2,11 @@ package owner
 
 import (
 	"errors"
+	"fmt"
 	"math"
-	"time"
 
 	"dmalloc/internal/core/integrity"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -18,36 +19,61 @@ import (
 type Withdrawal struct {
 	What string // the damaged part, as in "the index of keys"
 	By   message.Finder
-	At   time.Time
+	// InDoubt says that the replica differs from another, but that no majority shows which is right. It must not be replaced.
+	InDoubt bool
+	// Stored is not nil if the damage is in the replica's files, so that reloading them is useless. It describes that damage.
+	Stored error
 }
 
 // Withdraw takes the replica out of service, because its state is damaged. damage should be an *integrity.Damage, which names
 // the damaged part. Only the first call has an effect. Withdraw does not block, and may be called with any lock held.
 func (r *Replica) Withdraw(by message.Finder, damage error) { r.machine.withdraw(by, damage) }
 
+// WithdrawInDoubt is Withdraw for a comparison without a majority: see Withdrawal.InDoubt.
+func (r *Replica) WithdrawInDoubt(damage error) {
+	r.machine.setWithdrawal(&Withdrawal{What: damagedPart(damage), By: message.FoundByComparison, InDoubt: true})
+}
+
 // Withdrawal returns why the replica was withdrawn, or nil if it is in service.
 func (r *Replica) Withdrawal() *Withdrawal { return r.machine.withdrawal.Load() }
 
+// Replaying reports whether the replica has taken the place of a withdrawn one, and has not yet applied as much as that had.
+func (r *Replica) Replaying() bool { return r.machine.replaying() }
+
 // View calls f with the state locked for reading. f must not modify the state or block. An error means that the replica is
-// withdrawn, and that f has not run to its end. The caller must then discard whatever f has produced. The error is a
-// *message.Error that makes a client try again.
+// withdrawn or replaying, and that f has not run to its end. The caller must then discard whatever f has produced. The error is
+// a *message.Error that makes a client try again.
 func (r *Replica) View(f func(Machine)) error { return r.machine.view(message.FoundByRead, f) }
 
 // Alter is like View, but locks the state for writing. It is for injected faults: any change makes the replica differ from the
 // other owners.
 func (r *Replica) Alter(f func(Machine)) error { return r.machine.alter(message.FoundByRead, f) }
 
+// Guard calls f, which reads a snapshot or another view of the state without the lock. Its error is like that of View.
+func (r *Replica) Guard(by message.Finder, f func()) error { return r.machine.guard(by, f) }
+
 // onWithdrawal runs once, in the goroutine that has found the damage. That goroutine may hold any lock.
 func (r *Replica) onWithdrawal() {
 	r.revokeLease(math.MaxUint64)
+	wait.Signal(r.unfit) // resignLoop does the rest
+	r.host.cfg.OnWithdrawal()
 }
 
 // withdraw implements Replica.Withdraw.
 func (c *machine) withdraw(by message.Finder, damage error) {
-	w := &Withdrawal{What: damage.Error(), By: by, At: time.Now()}
+	c.setWithdrawal(&Withdrawal{What: damagedPart(damage), By: by})
+}
+
+// damagedPart returns Withdrawal.What.
+func damagedPart(damage error) string {
 	if d, ok := errors.AsType[*integrity.Damage](damage); ok {
-		w.What = d.What
+		return d.What
 	}
+	return damage.Error()
+}
+
+// setWithdrawal withdraws the replica, unless it is withdrawn already.
+func (c *machine) setWithdrawal(w *Withdrawal) {
 	if c.withdrawal.CompareAndSwap(nil, w) && c.onWithdrawal != nil {
 		c.onWithdrawal()
 	}
@@ -56,9 +82,14 @@ func (c *machine) withdraw(by message.Finder, damage error) {
 // withdrawn reports whether the state must not be used any more.
 func (c *machine) withdrawn() bool { return c.withdrawal.Load() != nil }
 
+// replaying reports whether the machine is still behind a withdrawn predecessor.
+func (c *machine) replaying() bool { return c.applied.Load() < c.replayTo }
+
 // errWithdrawn returns the error for a request that a withdrawn replica cannot serve.
-func (c *machine) errWithdrawn() error {
-	return message.Errorf(message.Retry, "this node is repairing its damaged replica of company %s; try again", c.id)
+func (c *machine) errWithdrawn() error { return message.Errorf(message.Retry, "%s", c.withdrawnText()) }
+
+func (c *machine) withdrawnText() string {
+	return fmt.Sprintf("this node is repairing its damaged replica of company %s; try again", c.id)
 }
 
 // view calls f with the state locked for reading, as Replica.View does. by is the activity that calls it.
@@ -75,10 +106,10 @@ func (c *machine) alter(by message.Finder, f func(Machine)) error {
 	return c.enter(by, f)
 }
 
-// enter calls f with the state, unless the replica is withdrawn. The caller holds c.mu. If f meets damage, it may leave the state
-// half changed, so the replica must be withdrawn before that lock is released.
+// enter calls f with the state, unless that is withdrawn or hidden. The caller holds c.mu. If f meets damage, it may leave the
+// state half changed, so the replica must be withdrawn before that lock is released.
 func (c *machine) enter(by message.Finder, f func(Machine)) error {
-	if c.withdrawn() {
+	if c.withdrawn() || c.replaying() {
 		return c.errWithdrawn()
 	}
 	return c.guard(by, func() { f(c.state) })

@@ -70,6 +70,39 @@ func CheckWithProgress(dir string, progress func(bytes uint64), leaving ...Repli
 	return c.report, err
 }
 
+// CheckReplica is like CheckWithProgress for the files of one replica, which must not be running. Other replicas may be.
+func CheckReplica(dir string, id ReplicaID, progress func(bytes uint64)) error {
+	c := &checker{replicas: map[replicaKey]*replica{}, progress: progress}
+	pair := fmt.Sprintf("%d-%d", id.Shard, id.Replica)
+	logs := filepath.Join("tandb", Dir(id.Shard, id.Replica))
+
+	// Each file is in a HOST/DEPLOYMENT directory. The patterns are valid, so Glob cannot fail.
+	hosts, _ := fs.Glob(os.DirFS(dir), "*/*/tandb")
+	for _, host := range hosts {
+		host = filepath.Join(dir, filepath.Dir(host))
+		if _, err := c.readSingleRecord(filepath.Join(host, "tandb", BootstrapFile(id.Shard, id.Replica))); err != nil {
+			return err
+		}
+		c.replica(host, id.Shard, id.Replica).hasBootstrap = true
+
+		snapshots, _ := fs.Glob(os.DirFS(host), "snapshot-part-*/snapshot-"+pair)
+		for _, name := range append(snapshots, logs) {
+			if err := c.checkDirectory(filepath.Join(host, name)); err != nil {
+				return err
+			}
+		}
+	}
+	if r := c.order; len(r) == 0 || !c.replicas[r[0]].hasLog {
+		return damagef(filepath.Join(dir, "*", "*", logs), 0, "the log is missing")
+	}
+	return c.checkReplicas()
+}
+
+// BootstrapFile returns the path of the file with a replica's initial members, relative to the parent of Dir.
+func BootstrapFile(shard, replica uint64) string {
+	return filepath.Join("bootstrap", fmt.Sprintf("BOOTSTRAP-%d-%d", shard, replica))
+}
+
 // checker holds the state of one Check.
 type checker struct {
 	report   Report
