@@ -2,8 +2,11 @@
 groups:
   - name: dmalloc
     rules:
+      # Service discovery drops the nodes that are down, so a job that has existed within the last day counts too.
       - alert: DmallocClusterDown
-        expr: max by (job) (up{job=~"dmalloc.*"}) == 0 or absent(up{job=~"dmalloc.*"})
+        expr: |
+          (group by (job) (last_over_time(up{job=~"dmalloc.*"}[1d])) unless max by (job) (up) == 1)
+          or absent_over_time(up{job=~"dmalloc.*"}[1d])
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "No node of the cluster can be scraped."}
@@ -19,6 +22,13 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "Company {{ $labels.company }} has no leader, so its data is unavailable."}
+
+      # A node that is cut off sees every shard as unavailable, so all nodes must agree.
+      - alert: DmallocRegistersUnavailable
+        expr: min by (job) (dmalloc_register_shards_unavailable) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "Some registers have too few live replicas, so they are unavailable."}
 
       - alert: DmallocUnderReplicated
         expr: max by (job) (dmalloc_companies_under_replicated) > 0

@@ -7,6 +7,7 @@ import (
 	"github.com/VictoriaMetrics/metrics"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
@@ -75,8 +76,9 @@ func (n *Node) writeMetrics(w io.Writer) {
 	fmt.Fprintf(w, "dmalloc_boot %d\ndmalloc_build_info{version=%q} 1\n", s.Boot, s.Version)
 	fmt.Fprintf(w, "dmalloc_data_format %d\ndmalloc_data_format_supported %d\n", n.directory.Load().Format(), message.LatestFormat)
 
+	writeLeadership(w, n.directory.Load(), s)
 	for _, r := range s.Replicas {
-		writeReplicaMetrics(w, n.cfg.ID, r)
+		writeReplicaMetrics(w, r)
 	}
 	for _, r := range n.owners.Replicas() {
 		writeRetryWindows(w, r)
@@ -95,11 +97,22 @@ func writeDetectorMetrics(w io.Writer, peers []message.PeerState) {
 	}
 }
 
-func writeReplicaMetrics(w io.Writer, self message.NodeID, r message.ReplicaStatus) {
-	known := r.Leader != nil
+// writeLeadership writes for every company, including the directory, whether the node leads it. If only owners did so, a company
+// would have no series once they are all down, and no alert could name it. The other metrics of a company come from its owners
+// alone, to keep their number small.
+func writeLeadership(w io.Writer, d *message.Directory, s message.NodeStatus) {
+	leads := map[message.CompanyID]bool{}
+	for _, r := range s.Replicas {
+		leads[r.Company] = r.Leader != nil && *r.Leader == s.ID
+	}
+	for _, c := range d.Companies {
+		fmt.Fprintf(w, "dmalloc_company_leads{company=\"%s\"} %d\n", c.ID, oneIf(leads[c.ID]))
+	}
+}
+
+func writeReplicaMetrics(w io.Writer, r message.ReplicaStatus) {
 	gauges := map[string]uint64{
-		"leads":          oneIf(known && *r.Leader == self),
-		"leader_known":   oneIf(known),
+		"leader_known":   oneIf(r.Leader != nil),
 		"term":           r.Term,
 		"applied_index":  r.Applied,
 		"used_bytes":     r.Used,
@@ -128,12 +141,13 @@ func oneIf(b bool) uint64 {
 	return 0
 }
 
-// writePlacementMetrics writes the number of planned moves, the number of under-replicated companies, and the number of missing
-// owners of each company that this node leads.
+// writePlacementMetrics writes the numbers of planned moves, of under-replicated companies, of register shards without a quorum,
+// and of the missing owners of each company that this node leads.
 func (n *Node) writePlacementMetrics(w io.Writer) {
 	fmt.Fprintf(w, "dmalloc_moves_total %d\n", n.stats.MovesPlanned.Load())
 	fmt.Fprintf(w, "dmalloc_companies_under_replicated %d\n", len(n.underReplicated()))
 	d := n.directory.Load()
+	fmt.Fprintf(w, "dmalloc_register_shards_unavailable %d\n", health.ShardsWithoutQuorum(d, n.deadOrUnknown))
 	for _, r := range n.owners.Replicas() {
 		if d.Company(r.ID) == nil || !r.Leads() {
 			continue

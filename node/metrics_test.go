@@ -82,6 +82,27 @@ func TestMetricsAreInFamilies(t *testing.T) {
 	})
 }
 
+// An alert can name a company whose owners are all down only if the other nodes have a series for it.
+func TestEveryNodeReportsEveryCompany(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		n := testcluster.New(t, 4).Any() // with three replicas, so it does not own every company
+		var served strings.Builder
+		n.WriteMetrics(&served)
+
+		d, err := n.Heap().Directory(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		companies := len(d.Companies)
+		if owned := len(n.Status().Replicas); owned == companies {
+			t.Fatalf("the node owns all %d companies, want fewer", owned)
+		}
+		if got := strings.Count(served.String(), "\ndmalloc_company_leads{"); got != companies {
+			t.Errorf("dmalloc_company_leads has %d series, want one for each of %d companies", got, companies)
+		}
+	})
+}
+
 // dashboard has the fields that Grafana needs to import a dashboard.
 type dashboard struct {
 	Title         string

@@ -63,6 +63,53 @@ tests:
         exp_samples:
           - {labels: '{alertname="DmallocClusterDown"}', value: 1}
 
+  - name: service discovery drops all nodes of one cluster
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x4 stale}
+      - {series: 'up{job="dmalloc-other", instance="c"}', values: 1x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="DmallocClusterDown", job="dmalloc"}', value: 1}
+
+  - name: the only owner of the directory and of a company dies
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x20}
+      - {series: 'dmalloc_company_leads{job="dmalloc", instance="a", company="0"}', values: 0x20}
+      - {series: 'dmalloc_company_leads{job="dmalloc", instance="a", company="1"}', values: 0x20}
+      - {series: 'dmalloc_company_leads{job="dmalloc", instance="b", company="0"}', values: 1x4 stale}
+      - {series: 'dmalloc_company_leads{job="dmalloc", instance="b", company="1"}', values: 1x4 stale}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="DmallocNoLeader", job="dmalloc", company="0"}', value: 1}
+          - {labels: '{alertname="DmallocNoLeader", job="dmalloc", company="1"}', value: 1}
+
+  - name: one node is cut off, and later registers lose their quorum
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x20}
+      - {series: 'dmalloc_register_shards_unavailable{job="dmalloc", instance="a"}', values: 1024x20}
+      - {series: 'dmalloc_register_shards_unavailable{job="dmalloc", instance="b"}', values: 0x9 300x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 8m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="DmallocRegistersUnavailable", job="dmalloc"}', value: 1}
+
   - name: replicas are lost
     interval: 1m
     input_series:

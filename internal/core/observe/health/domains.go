@@ -63,7 +63,7 @@ func (ev *evaluator) criticalDomains() []Domain {
 			for _, m := range group {
 				replicas = append(replicas, m.Node)
 			}
-			check(replicas, ev.registerQuorum(len(group)), settled, func(d *Domain) { d.Registers = true })
+			check(replicas, registerQuorum(ev.d.Settings, len(group)), settled, func(d *Domain) { d.Registers = true })
 		}
 	}
 

@@ -352,7 +352,7 @@ func (ev *evaluator) mayStoreRegisters(n Node) bool {
 // quorum, and what it needs to become available. A member whose node answers but has lost its disk cannot return, because that
 // node is now a different member.
 func (ev *evaluator) group(group []message.Member, up map[message.Member]bool) (_ State, spare int, _ need) {
-	want := ev.registerQuorum(len(group))
+	want := registerQuorum(ev.d.Settings, len(group))
 	there := 0
 	var down []message.NodeID
 	for _, m := range group {
@@ -375,11 +375,11 @@ func (ev *evaluator) group(group []message.Member, up map[message.Member]bool) (
 }
 
 // registerQuorum returns how many of its replicas a write to a register needs.
-func (ev *evaluator) registerQuorum(replicas int) int {
+func registerQuorum(s message.Settings, replicas int) int {
 	switch {
-	case ev.d.Settings.Signed:
+	case s.Signed:
 		return signed.Quorum(replicas)
-	case ev.d.Settings.Acks == "all":
+	case s.Acks == "all":
 		return replicas
 	}
 	return registers.Quorum(replicas)
