@@ -1,0 +1,152 @@
+package bitflip
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"reflect"
+	"slices"
+	"unsafe"
+)
+
+const word = int(unsafe.Sizeof(uintptr(0)))
+
+// Regions iterates over the memory that is reachable from the pointer root, in a repeatable order. It omits the fields at the
+// paths in skip, and all that only they refer to.
+func Regions(root any, skip ...string) iter.Seq[Region] {
+	return func(yield func(Region) bool) {
+		w := &walker{yield: yield, skip: skip, seen: map[object]bool{}, paths: map[reflect.Type]string{}}
+		w.referent("", reflect.ValueOf(root))
+	}
+}
+
+type object struct {
+	start unsafe.Pointer
+	t     reflect.Type
+}
+
+type walker struct {
+	yield   func(Region) bool
+	stopped bool
+	skip    []string
+	seen    map[object]bool
+	paths   map[reflect.Type]string // the structs that the walk is inside of
+}
+
+// place is where a value is. All but the Kind and the Size of its first region are thus known.
+type place = Region
+
+// emit yields size bytes at an offset from the start of p.
+func (w *walker) emit(p place, kind Kind, offset, size int) {
+	if size > 0 && !w.stopped {
+		p.Kind, p.Size, p.start = kind, size, unsafe.Add(p.start, offset)
+		w.stopped = !w.yield(p)
+	}
+}
+
+// isNew reports whether the walk meets an object for the first time.
+func (w *walker) isNew(start unsafe.Pointer, t reflect.Type) bool {
+	seen := w.seen[object{start, t}]
+	w.seen[object{start, t}] = true
+	return start != nil && !seen
+}
+
+// referent walks what a pointer refers to.
+func (w *walker) referent(path string, pointer reflect.Value) {
+	if w.isNew(pointer.UnsafePointer(), pointer.Type()) {
+		w.value(place{Path: path, Type: pointer.Type().Elem(), start: pointer.UnsafePointer()})
+	}
+}
+
+func (w *walker) value(p place) {
+	if w.stopped || slices.Contains(w.skip, p.Path) {
+		return
+	}
+
+	v := reflect.NewAt(p.Type, p.start).Elem() // unlike the value of an unexported field, this one has no restrictions
+	switch v.Kind() {
+	case reflect.Struct:
+		w.fields(p)
+	case reflect.Array:
+		w.elements(p, p.Type.Elem(), v.Len())
+	case reflect.Pointer:
+		w.emit(p, Pointer, 0, word)
+		w.referent(p.Path, v)
+	case reflect.String:
+		w.emit(p, Pointer, 0, word)
+		w.emit(p, Length, word, word)
+		if text := unsafe.Pointer(unsafe.StringData(v.String())); w.isNew(text, p.Type) {
+			w.emit(place{Path: p.Path, Type: p.Type, start: text}, Data, 0, v.Len())
+		}
+	case reflect.Slice:
+		w.emit(p, Pointer, 0, word)
+		w.emit(p, Length, word, 2*word)
+		if w.isNew(v.UnsafePointer(), p.Type) {
+			array, size := place{Path: p.Path, Type: p.Type, start: v.UnsafePointer()}, int(p.Type.Elem().Size())
+			w.elements(array, p.Type.Elem(), v.Len())
+			w.emit(array, Unused, v.Len()*size, (v.Cap()-v.Len())*size)
+		}
+	case reflect.Map:
+		w.emit(p, Pointer, 0, word)
+		if w.isNew(v.UnsafePointer(), p.Type) {
+			w.entries(p.Path, v)
+		}
+	case reflect.Interface:
+		w.emit(p, Pointer, 0, 2*word)
+		if v.Elem().Kind() == reflect.Pointer { // any other value is an immutable copy, which the runtime may share
+			w.referent(p.Path, v.Elem())
+		}
+	case reflect.Func, reflect.Chan, reflect.UnsafePointer:
+		w.emit(p, Pointer, 0, word)
+	default:
+		w.emit(p, Data, 0, int(p.Type.Size()))
+	}
+}
+
+func (w *walker) fields(p place) {
+	if first, recursive := w.paths[p.Type]; recursive {
+		p.Path = first
+	} else {
+		w.paths[p.Type] = p.Path
+		defer delete(w.paths, p.Type)
+	}
+
+	end := 0 // of the previous field
+	for f := range p.Type.Fields() {
+		w.emit(p, Unused, end, int(f.Offset)-end)
+		w.value(place{Path: p.Path + "." + f.Name, Type: f.Type, start: unsafe.Add(p.start, f.Offset), entry: p.entry})
+		end = int(f.Offset + f.Type.Size())
+	}
+	w.emit(p, Unused, end, int(p.Type.Size())-end)
+}
+
+// elements walks an array of n elements of type t.
+func (w *walker) elements(array place, t reflect.Type, n int) {
+	if isNumber := t.Kind() <= reflect.Complex128; isNumber {
+		w.emit(array, Data, 0, n*int(t.Size()))
+		return
+	}
+	for i := range n {
+		w.value(place{Path: array.Path, Type: t, start: unsafe.Add(array.start, i*int(t.Size())), entry: array.entry})
+	}
+}
+
+func (w *walker) entries(path string, m reflect.Value) {
+	type sortable struct {
+		order string
+		*mapEntry
+	}
+	var all []sortable
+	for key, value := range m.Seq2() {
+		e := &mapEntry{of: m, key: reflect.New(key.Type()).Elem(), value: reflect.New(value.Type()).Elem()}
+		e.key.Set(key)
+		e.value.Set(value)
+		all = append(all, sortable{fmt.Sprintf("%#v", key), e})
+	}
+	slices.SortFunc(all, func(a, b sortable) int { return cmp.Compare(a.order, b.order) })
+
+	for _, e := range all {
+		w.value(place{Path: path + "[key]", Type: e.key.Type(), start: e.key.Addr().UnsafePointer(), entry: e.mapEntry})
+		w.value(place{Path: path, Type: e.value.Type(), start: e.value.Addr().UnsafePointer(), entry: e.mapEntry})
+	}
+}
