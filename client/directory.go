@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -22,7 +23,11 @@ func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 		// A linearizable read returns an older directory only if the cluster was restarted from old copies of its data
 		// directories. setDirectory would ignore d, so replace the cached directory here.
 		for x := h; x != nil; x = x.parent { // h, and the Heap that it is derived from
-			x.dir.CompareAndSwap(known, d)
+			x.mu.Lock()
+			if x.directory() == known {
+				x.storeDirectory(d)
+			}
+			x.mu.Unlock()
 		}
 		for c := range h.leaders { // the cached leaders have terms that would outrank the current ones
 			h.leaders[c].Store(nil)
@@ -35,6 +40,19 @@ func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 // Decided returns the current directory, as committed by a majority of its owners.
 func (f ForNodes) Decided(ctx context.Context) (*message.Directory, error) {
 	return f.h.readDirectory(ctx)
+}
+
+// RepairDirectory replaces the cached directory with d if a bit of it has flipped, and reports whether it did. A node's client
+// serves the users of HTTP, and keeps one directory for as long as the epoch lasts.
+func (f ForNodes) RepairDirectory(d *message.Directory) (damaged bool) {
+	h := f.h
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	damaged = integrity.DeepSum(h.directory()) != h.dirSum
+	if damaged {
+		h.storeDirectory(d)
+	}
+	return damaged
 }
 
 // largeClusterNodes is the cluster size from which nodes spread their directory requests over the directory's owners.

@@ -29,6 +29,7 @@ import (
 	"dmalloc/client/transfer"
 	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/company/span"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -142,7 +143,8 @@ type Heap struct {
 	keys    kv.Store      // the key-value layer below tables and documents
 	watches *keywatch.Hub // shared with derived Heaps
 
-	mu        sync.Mutex        // guards the next three fields
+	mu        sync.Mutex        // guards the next four fields
+	dirSum    uint64            // the checksum of dir, for RepairDirectory
 	freeSpace packing.Estimates // of each company
 	spans     span.Lists        // the cached block lists of allocations that span companies
 	notice    func(string)      // set by SetNotice
@@ -294,7 +296,7 @@ func (h *Heap) setDirectory(d *message.Directory) {
 	known := h.directory()
 	newer := known == nil || d.Epoch >= known.Epoch
 	if newer {
-		h.dir.Store(d)
+		h.storeDirectory(d)
 		h.freeSpace.Learn(d)
 	}
 	h.mu.Unlock()
@@ -308,6 +310,14 @@ func (h *Heap) setDirectory(d *message.Directory) {
 	registers.Learn(h.RegisterClient, d.Registers)
 	if newer {
 		h.cfg.Carrier.SetDirectory(d)
+	}
+}
+
+// storeDirectory replaces the cached directory. The caller holds h.mu.
+func (h *Heap) storeDirectory(d *message.Directory) {
+	isNew := h.dir.Swap(d) != d // a new sum of the same value would cover its damage
+	if isNew && h.parent == nil {
+		h.dirSum = integrity.DeepSum(d)
 	}
 }
 

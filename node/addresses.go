@@ -47,7 +47,7 @@ func (n *Node) SetPeers(peers []message.Node, dead []message.NodeID) {
 // refreshAddresses applies changed addresses to the cached directory and to the transport.
 func (n *Node) refreshAddresses() {
 	for { // repeats if another goroutine has replaced the cached directory in the meantime
-		old := n.directory.Load()
+		old := n.checkedDirectory().value
 		d := old.Clone()
 		n.overrideAddresses(d)
 		if n.directory.CompareAndSwap(old, d) {

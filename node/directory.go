@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/client"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -19,20 +21,22 @@ import (
 //
 // The second half of the file serves DIRECTORY, the request with which clients and other nodes fetch the directory from this node.
 
-// loadLocalDirectory adopts the directory from this node's own replica of company 0, if it has one.
-func (n *Node) loadLocalDirectory() {
+// loadLocalDirectory adopts the directory from this node's own replica of company 0, if it has one in service, and reports
+// whether it did.
+func (n *Node) loadLocalDirectory() bool {
 	if n.owners == nil { // the node is still starting
-		return
+		return false
 	}
 	r := n.owners.Replica(0)
 	if r == nil {
-		return
+		return false
 	}
-	r.View(func(m owner.Machine) {
+	err := r.View(func(m owner.Machine) {
 		if d, ok := m.(*owner.Directory); ok {
 			n.adoptDirectory(d.Current())
 		}
 	})
+	return err == nil
 }
 
 // adoptDirectory makes d the cached directory, unless d is older. It applies the local overrides to a copy, and notifies the
@@ -40,16 +44,16 @@ func (n *Node) loadLocalDirectory() {
 // directory in the meantime. It also runs during startup, when some of those components do not exist yet.
 func (n *Node) adoptDirectory(d *message.Directory) {
 	for {
-		old := n.directory.Load()
-		if old != nil && d.Epoch < old.Epoch {
+		// Shortcut: the cached directory is a modified copy, and directorySource points to its original. If that is this very d,
+		// as at every tick of an idle node, there is nothing to copy.
+		if old := n.directory.Load(); n.directorySource.Load() == d && old.Epoch == d.Epoch {
+			n.dropOldGenerations(old)
+			n.registers.Learn(old) // repeated, because the registers may have failed to save their configuration last time
 			return
 		}
 
-		// Shortcut: the cached directory is a modified copy, and directorySource points to its original. If that is this very d,
-		// as at every tick of an idle node, there is nothing to copy.
-		if n.directorySource.Load() == d && old.Epoch == d.Epoch {
-			n.dropOldGenerations(old)
-			n.registers.Learn(old) // repeated, because the registers may have failed to save their configuration last time
+		old := n.checkedDirectory().value
+		if d.Epoch < old.Epoch {
 			return
 		}
 
@@ -73,7 +77,7 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 		if allComponentsExist {
 			n.directorySource.Store(d)
 		}
-		if old == nil || old.Epoch != next.Epoch {
+		if old.Epoch != next.Epoch {
 			n.services.Learn(next)
 			n.wakeReconciler()
 		}
@@ -81,11 +85,31 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 	}
 }
 
-// withOverrides returns a copy of d with this process's addresses and settings. Addresses that d lacks come from old, if not nil.
+// checkedDirectory returns the cached directory, after it has repaired any damage. Whatever serves the directory or derives a new
+// one from it must use this, so that damage does not spread. The node's own uses are protected by a call at each tick.
+func (n *Node) checkedDirectory() *sealedDirectory {
+	s, repaired := n.directory.checked(n.cfg.Log)
+	if repaired {
+		n.directorySource.Store(nil) // the next adoption then passes an intact copy to the components that retain one
+	}
+	return s
+}
+
+// checkDirectories repairs the copies of the directory that this node and its own clients have cached.
+func (n *Node) checkDirectories() {
+	d := n.checkedDirectory().value
+	for _, h := range []*client.Heap{n.heap, n.nearHeap} {
+		if h.RepairDirectory(d) {
+			n.cfg.Log.Error(integrity.DamagedCopy, "copy", "the directory of the node's own client", "action", "replaced it")
+		}
+	}
+}
+
+// withOverrides returns a copy of d with this process's addresses and settings. Addresses that d lacks come from old.
 func (n *Node) withOverrides(d, old *message.Directory) *message.Directory {
 	next := d.Clone()
 	for i := range next.Nodes {
-		if next.Nodes[i].Address == "" && old != nil && i < len(old.Nodes) {
+		if next.Nodes[i].Address == "" && i < len(old.Nodes) {
 			next.Nodes[i].Address = old.Nodes[i].Address
 			next.Nodes[i].HTTP = old.Nodes[i].HTTP
 		}
@@ -117,11 +141,11 @@ func (n *Node) dropOldGenerations(d *message.Directory) {
 }
 
 // directoryMayBeStale reports whether this node must fetch the directory from others instead of trusting its own replica. That is
-// so if it has no replica, or if its replica has no leader because the node is partitioned or was replaced while it was down. It
+// so if it has no replica in service, or if its replica has no leader because the node is partitioned or was replaced while it was down. It
 // is also so while the directory's membership changes, because Raft stops sending to a removed replica without notifying it.
 func (n *Node) directoryMayBeStale() bool {
 	r := n.owners.Replica(0)
-	if r == nil || n.directory.Load().Companies[0].Changing() { // Changing: owners are being added or removed
+	if r == nil || r.Withdrawal() != nil || n.directory.Load().Companies[0].Changing() { // Changing: owners are being added or removed
 		return true
 	}
 	_, _, known := r.Leader()
@@ -139,6 +163,7 @@ func (n *Node) refreshDirectory() {
 // list, and then those that it lists. If none answers, the cached directory stays as it is.
 func (n *Node) refreshDirectoryContext(ctx context.Context) {
 	n.askUnlistedNodes(ctx)
+	n.checkDirectories() // if the epoch has not changed, the client returns its cached copy
 	if d, err := n.heap.Directory(ctx); err == nil {
 		n.adoptDirectory(d)
 	}
@@ -147,9 +172,8 @@ func (n *Node) refreshDirectoryContext(ctx context.Context) {
 // freshDirectory reads the directory linearizably, and adopts it. If that fails, it returns the cached one with the error.
 func (n *Node) freshDirectory(ctx context.Context) (*message.Directory, error) {
 	// If this node leads the directory, its own replica is current after CatchUp. That saves encoding and decoding the directory.
-	if r := n.owners.Replica(0); r != nil && r.Leads() && r.CatchUp(ctx) == nil {
-		n.loadLocalDirectory()
-		return n.directory.Load(), nil
+	if r := n.owners.Replica(0); r != nil && r.Leads() && r.CatchUp(ctx) == nil && n.loadLocalDirectory() {
+		return n.checkedDirectory().value, nil
 	}
 
 	d, err := n.heap.Decided(ctx) // the directory as committed by a majority of its owners
@@ -169,14 +193,14 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 
 	d := n.directory.Load()
 	a := m.Answer(message.Done, "")
+	if m.Epoch != d.Epoch || m.Epoch == 0 { // a caller that already has this epoch gets a reply without data
+		checked := n.checkedDirectory()
+		d, a.Data = checked.value, checked.json
+	}
 	a.Epoch = d.Epoch
 	message.Set(a, n.generations.report())
 	if m.Epoch > d.Epoch { // the caller knows a newer directory, so fetch that in the background
 		n.refreshing.Start(n.spawn, n.refreshDirectory) // does nothing if such a fetch is already running
-	}
-	// A caller that already has this epoch gets a reply without data.
-	if m.Epoch != d.Epoch || m.Epoch == 0 {
-		a.Data = n.encodeDirectory(d)
 	}
 	reply(a)
 }
@@ -191,31 +215,20 @@ func (n *Node) readDirectory(m *message.Message, reply func(*message.Message)) {
 	}
 
 	r.Read(m, func(a *message.Message) {
+		if a.Status != message.Done {
+			reply(a)
+			return
+		}
+
 		// The replica's answer lacks the current addresses and the per-process settings. Replace it with the cached directory,
 		// which has them, and which is at least as new once the replica's state has been loaded.
-		if a.Status == message.Done {
-			n.loadLocalDirectory()
-			d := n.directory.Load()
-			a.Epoch = d.Epoch
-			a.Data = n.encodeDirectory(d)
+		if !n.loadLocalDirectory() {
+			reply(m.Answer(message.Retry, "this node's replica of the directory has just gone out of service; try again"))
+			return
 		}
+		checked := n.checkedDirectory()
+		a.Epoch = checked.value.Epoch
+		a.Data = checked.json
 		reply(a)
 	})
-}
-
-// encodedDirectory caches the JSON encoding of a directory.
-type encodedDirectory struct {
-	directory *message.Directory
-	json      []byte
-}
-
-// encodeDirectory returns d as JSON. It caches the result, because all nodes fetch the directory when it changes. The caller must
-// not modify the result.
-func (n *Node) encodeDirectory(d *message.Directory) []byte {
-	e := n.directoryJSON.Load()
-	if e == nil || e.directory != d {
-		e = &encodedDirectory{d, message.JSON(d)}
-		n.directoryJSON.Store(e)
-	}
-	return e.json
 }

@@ -79,9 +79,8 @@ type Node struct {
 	audit   *audit.Log
 
 	// The cached directory (directory.go).
-	directory       atomic.Pointer[message.Directory]
+	directory       directoryCache
 	directorySource atomic.Pointer[message.Directory] // what adoptDirectory last copied, so that it can skip the same value
-	directoryJSON   atomic.Pointer[encodedDirectory]
 	refreshing      wait.SingleTask // fetches the directory when a caller has a newer one
 
 	// services has the handlers and hooks of all services (services.go). The next two groups are those that the node also calls by name.

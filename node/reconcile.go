@@ -71,6 +71,7 @@ type reconcileState struct {
 
 // reconcileNode is the first part of a round: the work that concerns the whole node.
 func (n *Node) reconcileNode(state *reconcileState) {
+	n.checkDirectories()
 	n.loadLocalDirectory()
 	if n.directoryMayBeStale() && (state.tick%directoryRefreshTicks == 1 || n.changeInProgress()) {
 		n.refreshDirectory()

@@ -30,6 +30,9 @@ func Catch(err *error) {
 	}
 }
 
+// DamagedCopy is the message that a node logs when it finds damage in a copy of data that it keeps outside its state machines.
+const DamagedCopy = "found damage in a cached copy; test this machine's memory"
+
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Sum returns the CRC-32C of p.
