@@ -30,6 +30,9 @@ const (
 
 // Cache holds a node's leases and the pages cached under them. Create one with New.
 type Cache struct {
+	// OnDiscard, if set, is told of each clean page that is discarded because it is damaged. It must not call the cache.
+	OnDiscard func(page message.Addr)
+
 	tables     [message.MaxCompany + 1]table // for each company, the images that readers see, by page number
 	useClock   atomic.Uint64                 // logical clock for LRU order; each fill advances it
 	counts     [stripes]readCounter          // hits and misses, spread over several counters so that readers do not contend

@@ -53,6 +53,8 @@
 //	CACHE9  While this node requests another lease, it absorbs no writes to the pages that the lease may cover, and none of them
 //	    was dirty when the request was sent. If the outcome remains unknown, the existing leases on those pages stop absorbing
 //	    writes, because the new lease may have ended them.
+//	CACHE10 A byte whose line does not match its parity is neither read nor written back. A read of it misses, and the next fill
+//	    replaces the page if it is clean. If the byte is dirty, its flush fails, which ends the lease and reports the loss.
 //
 // Check verifies the invariants that depend only on the current state.
 //

@@ -106,6 +106,7 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	to := min(at+uint64(len(bytes)), h.address(n)+message.PageSize)
 	var old *image
 	if p != nil {
+		c.discardIfDamaged(p)
 		old = p.image
 	}
 	im := merged(old, span{from, to}, bytes[from-at:to-at], live)
@@ -146,6 +147,7 @@ func merged(old *image, x span, bytes []byte, live []Extent) *image {
 	var have []segment
 	if old != nil {
 		*im.data = *old.data
+		im.parity = old.parity
 		have = old.segments
 	}
 
@@ -166,7 +168,7 @@ func merged(old *image, x span, bytes []byte, live []Extent) *image {
 			gaps = gaps.remove(span{k.from, k.to})
 		}
 		for _, g := range gaps {
-			copy(im.data[g.from%message.PageSize:], bytes[g.from-x.from:g.to-x.from])
+			im.store(g.from%message.PageSize, bytes[g.from-x.from:g.to-x.from])
 			all = append(all, segment{g.from, g.to, e.Address, e.Txn})
 		}
 	}

@@ -165,7 +165,7 @@ func TestContradictingFills(t *testing.T) {
 // Pages are evicted in LRU order, and a read counts as a use.
 func TestEviction(t *testing.T) {
 	r := newFixture(t)
-	r.SetBudget(4*(ps+400) + 4*nodeBytes)
+	r.SetBudget(4*(ps+464) + 4*nodeBytes)
 	r.grant(5, "r", 0, 32)
 	for i := range 4 {
 		r.fill(i, 1)

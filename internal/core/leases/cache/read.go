@@ -77,7 +77,9 @@ func (c *Cache) readOne(
 		return false
 	}
 
-	copy(p, im.data[from%message.PageSize:])
+	if !im.copyTo(p, from%message.PageSize) { // CACHE10
+		return false
+	}
 	c.touch(im.page)
 	return now() < im.lease.until // the clock is read after the copy, in case the process was paused (CACHE4)
 }
@@ -127,7 +129,9 @@ func (t *table) copyPages(seen []*image, first uint64, a message.Addr, txn messa
 			return false
 		}
 
-		copy(p[:size], im.data[at:])
+		if !im.copyTo(p[:size], at) { // CACHE10
+			return false
+		}
 		seen[i] = im
 		block = part.block
 		from = from + size

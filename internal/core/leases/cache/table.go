@@ -22,6 +22,8 @@ type image struct {
 	segments []segment  // sorted and disjoint; adjacent segments of one block are merged
 	lease    *heldLease // the lease under which it is cached; readers check its expiry
 	page     *page      // readers record their use in it
+
+	parity [message.PageSize / lineSize]byte // of each line of data (parity.go)
 }
 
 // segment is a range of an image that holds valid bytes of one live block. Reads are served only from segments.
@@ -55,7 +57,7 @@ func (im *image) find(from, to uint64) *segment {
 // cost returns the bytes that the image and its page's metadata count against the budget.
 func (im *image) cost() uint64 {
 	const (
-		pageOverhead = 320 // the image and page structs, and their map and heap entries
+		pageOverhead = 384 // the image and page structs, and their map and heap entries
 		segmentBytes = 48
 	)
 	return message.PageSize + pageOverhead + segmentBytes*uint64(len(im.segments))

@@ -151,9 +151,9 @@ func (c *Cache) overlay(p *page, at uint64, bytes []byte) {
 	from := max(at, start)
 	to := min(at+uint64(len(bytes)), start+message.PageSize)
 	// The segments stay as they are, because a write does not say which block it is in. Bytes outside them are never served.
-	im := &image{data: new(data), segments: p.image.segments, lease: p.lease, page: p}
+	im := &image{data: new(data), segments: p.image.segments, lease: p.lease, page: p, parity: p.image.parity}
 	*im.data = *p.image.data
-	copy(im.data[from-start:], bytes[from-at:to-at])
+	im.store(from-start, bytes[from-at:to-at])
 	c.setImage(p, im)
 }
 

@@ -303,7 +303,7 @@ func TestDirtyPagesAreNotEvicted(t *testing.T) {
 	for i := 4; i < 8; i++ {
 		r.expectHit(i, 0, r.at(addr(i, 0), 4))
 	}
-	pieces := r.SetBudget(4*(ps+400) + 2*nodeBytes)
+	pieces := r.SetBudget(4*(ps+464) + 2*nodeBytes)
 	r.equal("pages", r.Stats().Pages, uint64(4))
 	r.equal("pieces while they fit", len(pieces), 0)
 	for i := range 4 {

@@ -89,7 +89,7 @@ func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, 
 	return Buffered
 }
 
-// canOverwrite reports whether all size bytes at the address from are cached and belong to one block, and no write to their pages
+// canOverwrite reports whether all size bytes at the address from are cached, intact and in one block, and no write to their pages
 // is in flight. first and last are the numbers of those pages.
 func (h *heldLease) canOverwrite(first, last, from, size uint64, txn message.Txn) bool {
 	to := from + size
@@ -100,8 +100,9 @@ func (h *heldLease) canOverwrite(first, last, from, size uint64, txn message.Txn
 			return false
 		}
 		start := h.address(n)
-		part := p.image.find(max(from, start), min(to, start+message.PageSize))
-		if part == nil || part.txn != txn {
+		x := span{max(from, start), min(to, start+message.PageSize)}
+		part := p.image.find(x.from, x.to)
+		if part == nil || part.txn != txn || !p.image.intact(x.from-start, x.to-x.from) {
 			return false
 		}
 		if n > first && part.block != block {
@@ -120,6 +121,7 @@ type DirtyRange struct {
 	Address message.Addr
 	Txn     message.Txn
 	Data    []byte
+	Damaged bool // Data has changed in memory, and must not be sent; the outcome is Fenced, because it is lost (CACHE10)
 	lease   *heldLease
 }
 
@@ -210,11 +212,12 @@ func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []DirtyRange) {
 				k := p.image.at(x.from)
 				part := span{x.from, min(x.to, k.to)}
 				bytes := p.image.data[part.from%message.PageSize:][:part.to-part.from]
+				damaged := !p.image.intact(part.from%message.PageSize, part.to-part.from)
 				x.from = part.to
 
 				if i := len(pieces) - 1; i >= 0 {
 					last := &pieces[i]
-					continues := last.span().to == part.from && block == k.block && last.Txn == k.txn
+					continues := last.span().to == part.from && block == k.block && last.Txn == k.txn && last.Damaged == damaged
 					if continues && len(last.Data)+len(bytes) <= MaxPiece {
 						last.Data = append(last.Data, bytes...)
 						continue
@@ -226,6 +229,7 @@ func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []DirtyRange) {
 					Address: message.Addr(part.from),
 					Txn:     k.txn,
 					Data:    slices.Clone(bytes),
+					Damaged: damaged,
 					lease:   h,
 				})
 				block = k.block

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/packing"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/core/leases/cache"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/boottime"
@@ -90,12 +91,15 @@ type Config struct {
 
 // New returns the Holder of a node. Its background work starts when the node runs its Service.
 func New(host service.Host, cfg Config) *Holder {
-	budget := cmp.Or(cfg.Budget, message.DefaultCache)
+	pages := cache.New(cmp.Or(cfg.Budget, message.DefaultCache))
+	pages.OnDiscard = func(page message.Addr) {
+		host.Log().Error(integrity.DamagedCopy, "copy", "a leased page", "address", page, "action", "fetched it again")
+	}
 	return &Holder{
 		host:     host,
 		cfg:      cfg,
 		clock:    boottime.Clock{Source: cfg.Uptime},
-		cache:    cache.New(budget),
+		cache:    pages,
 		session:  cfg.Session,
 		slots:    make(chan struct{}, maxInflight),
 		wake:     make(chan struct{}, 1),

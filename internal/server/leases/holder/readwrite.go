@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/core/leases/cache"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
@@ -400,6 +401,11 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool
 
 // writeBack sends one piece to the log, and returns the outcome.
 func (h *Holder) writeBack(ctx context.Context, p cache.DirtyRange) cache.Outcome {
+	if p.Damaged {
+		h.host.Log().Error(integrity.DamagedCopy, "copy", "cached writes", "address", p.Address, "action", "ended their lease")
+		return cache.Fenced
+	}
+
 	q := message.New(message.WRITE)
 	q.Address = p.Address
 	q.Size = uint64(len(p.Data))
