@@ -1,8 +1,10 @@
 package disk
 
 import (
+	"log/slog"
 	"sync/atomic"
 
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -24,6 +26,7 @@ type cachedValue struct {
 	id    message.RegisterID
 	tag   message.Tag
 	value []byte
+	sum   uint32 // of value; a flipped bit in the other fields only causes a miss
 }
 
 // slot returns the slot of a register, which it finds by Fibonacci hashing.
@@ -34,14 +37,19 @@ func (c *valueCache) slot(id message.RegisterID) *atomic.Pointer[cachedValue] {
 	return &c.slots[hash%cacheSlots]
 }
 
-// get returns a copy of an entry's value, if it is cached.
-func (c *valueCache) get(e entry) ([]byte, bool) {
+// get returns a copy of an entry's value, if it is cached and intact.
+func (c *valueCache) get(e entry, log *slog.Logger) ([]byte, bool) {
 	cached := c.slot(e.id).Load()
 	if cached == nil || cached.id != e.id || cached.tag != e.tag {
 		return nil, false
 	}
 	value := make([]byte, 0, len(cached.value))
-	return append(value, cached.value...), true
+	value = append(value, cached.value...)
+	if integrity.Sum(value) != cached.sum { // DISK2
+		log.Error(integrity.DamagedCopy, "copy", "the value of a register", "register", e.id, "action", "read it from the disk again")
+		return nil, false
+	}
+	return value, true
 }
 
 // put caches a copy of an entry's value, unless it is too large.
@@ -50,7 +58,7 @@ func (c *valueCache) put(e entry, value []byte) {
 		return
 	}
 
-	cached := &cachedValue{id: e.id, tag: e.tag, value: append([]byte(nil), value...)}
+	cached := &cachedValue{id: e.id, tag: e.tag, value: append([]byte(nil), value...), sum: integrity.Sum(value)}
 	evicted := c.slot(e.id).Swap(cached)
 	if evicted != nil {
 		c.bytes.Add(-int64(len(evicted.value)))

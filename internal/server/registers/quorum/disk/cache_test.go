@@ -53,3 +53,22 @@ func TestValueCache(t *testing.T) {
 	s.cache.put(entry{id: reg(0), tag: tag(3)}, []byte("ahead")) // as if a slow read cached a value that is no longer live
 	get(0, "other", 1)
 }
+
+// DISK2
+func TestDamagedCachedValueIsReadAgain(t *testing.T) {
+	s, err := Open(t.TempDir(), testID, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if err := put(t, s, reg(1), tag(1), []byte("1000")); err != nil {
+		t.Fatal(err)
+	}
+
+	for range 2 { // the first read fills the cache
+		if got, _, err := s.Get(reg(1), 10); err != nil || string(got.Value) != "1000" {
+			t.Fatalf("read %q, %v", got.Value, err)
+		}
+		s.cache.slot(reg(1)).Load().value[0] ^= 8
+	}
+}

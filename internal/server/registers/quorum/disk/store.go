@@ -105,7 +105,7 @@ func (s *Store) Get(r message.RegisterID, maxSize int) (Record, bool, error) {
 			return have, true, nil
 		}
 
-		if value, ok := s.cache.get(e); ok {
+		if value, ok := s.cache.get(e, s.opts.Log); ok {
 			have.Value = value
 			return have, true, nil
 		}
