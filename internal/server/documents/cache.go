@@ -88,7 +88,7 @@ func (s *Service) cacheFor(r *owner.Replica) *cache {
 		return old
 	}
 
-	c := &cache{s: s, r: r, feed: &feed{limits: s.feeds.limits}}
+	c := &cache{s: s, r: r, feed: s.feeds.newFeed(0)}
 	s.caches[r.ID] = c
 	s.used.Store(true)
 	s.mu.Unlock()
@@ -200,6 +200,10 @@ func (c *cache) serve(q *request) {
 			return
 		}
 		c.afterUnlock(func() { c.confirmLeadership(q) })
+	case !c.verify(q):
+		c.afterUnlock(func() {
+			q.reply(q.m.Answer(message.Retry, "this node has found damage in its memory; nothing was changed; try again"))
+		})
 	default:
 		served := q.fromMemory(c, q)
 		if !served {
@@ -335,7 +339,7 @@ func (c *cache) reset() {
 	c.feed.closed = true
 	c.feed.notify()
 	c.feed.mu.Unlock()
-	c.feed = &feed{limits: c.s.feeds.limits}
+	c.feed = c.s.feeds.newFeed(0)
 
 	c.retryQueued()
 }

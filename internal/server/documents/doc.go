@@ -36,6 +36,8 @@
 //	DOCUMENTS3  The company has space for every document that was acknowledged from memory: see space.go.
 //	DOCUMENTS4  No document is dirty from the start of a leadership transfer to its outcome, or when the node stops: see shutdown.go.
 //	DOCUMENTS5  No document is dirty when a follower stops that the leader needs for its majority: see shutdown.go.
+//	DOCUMENTS6  A document or a row of a feed that does not match its checksum is never sent. A row is evicted, so that its
+//	    watchers find their cursors lost. For documents, see damage.go.
 //
 // One goroutine drives the timers of all caches. Each waiting long poll and each mirror has its own. Next: package live,
 // the cache's state machine, and package mirror.

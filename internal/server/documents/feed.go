@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
@@ -31,6 +32,7 @@ const (
 // An unwatched company has no feed, and its entries cost one atomic load.
 type feedTable struct {
 	limits    feedLimits
+	onDamage  func()                                      // called when a feed has discarded damaged rows
 	slots     chan struct{}                               // a semaphore for the waiting long polls
 	byCompany atomic.Pointer[map[message.CompanyID]*feed] // copy-on-write; nil if there are no feeds
 
@@ -53,8 +55,9 @@ type feed struct {
 	// The feed takes only entries of this generation. A restore or recovery replaces the company's state without a log
 	// entry, so a feed that continued into the next generation would hide those changes.
 	generation uint64
-	// limits are those of the feedTable.
-	limits feedLimits
+	// These are the feedTable's.
+	limits   feedLimits
+	onDamage func()
 
 	mu         sync.Mutex    // guards what follows
 	begin      uint64        // all changes after this index are in rows; it rises when rows are evicted
@@ -71,7 +74,8 @@ type feed struct {
 
 	// renewals is used only in a feed of live documents. It has encoded rows with the version that each document had when this
 	// leader took over. They let a watcher of the previous leader find out which of its documents are still current.
-	renewals []byte
+	renewals    []byte
+	renewalsSum uint32
 }
 
 // feedChange is one change, encoded for the wire.
@@ -80,12 +84,20 @@ type feedChange struct {
 	table string // the table ID at the start of the key
 	row   []byte // without the key's new value
 	full  []byte // for a KeyFeed (a poll that wants values): the row with the value; nil if row will do
+	sum   uint32 // of row and full
 }
+
+func (x *feedChange) checksum() uint32 { return integrity.Extend(integrity.Sum(x.row), x.full) }
 
 func (x *feedChange) size() int { return len(x.row) + len(x.full) + feedRowOverhead }
 
 func newFeedTable(limits feedLimits) *feedTable {
 	return &feedTable{limits: limits, slots: make(chan struct{}, maxPolls)}
+}
+
+// newFeed returns an empty feed, which is not in the table yet.
+func (s *feedTable) newFeed(generation uint64) *feed {
+	return &feed{generation: generation, limits: s.limits, onDamage: s.onDamage}
 }
 
 func (s *feedTable) get(id message.CompanyID) *feed {
@@ -129,7 +141,7 @@ func (s *feedTable) subscribe(r *owner.Replica) *feed {
 		defer s.mu.Unlock()
 		f = s.get(r.ID) // another poll may have started it meanwhile
 		if f == nil || f.generation != r.Generation {
-			f = &feed{generation: r.Generation, limits: s.limits}
+			f = s.newFeed(r.Generation)
 			f.mu.Lock() // keeps recordEntry and other polls out until begin is set
 			defer f.mu.Unlock()
 			s.replace(r.ID, f)
@@ -223,16 +235,24 @@ func (f *feed) push(r *message.FeedRow, full []byte) {
 		row:   message.AppendFeedRow(nil, r),
 		full:  full,
 	}
+	x.sum = x.checksum()
 	f.rows = append(f.rows, x)
 	f.bytes += x.size()
 
 	for f.bytes > max(f.weight, 1)*cmp.Or(f.limits.bytes, maxFeedBytes) {
-		f.begin = f.rows[0].index
-		f.renewals = nil // a watcher could use them only together with all later changes
-		f.bytes -= f.rows[0].size()
-		f.rows[0] = feedChange{}
-		f.rows = f.rows[1:]
+		f.evict(1)
 	}
+}
+
+// evict removes the oldest n changes. The cursors before them are then lost. The caller holds f.mu.
+func (f *feed) evict(n int) {
+	f.begin = f.rows[n-1].index
+	f.renewals = nil // a watcher could use them only together with all later changes
+	for i := range n {
+		f.bytes -= f.rows[i].size()
+	}
+	clear(f.rows[:n])
+	f.rows = f.rows[n:]
 }
 
 // recordLive records a change of a live document. Its index is a version: see section 20 of package message.
@@ -258,6 +278,7 @@ func (f *feed) restart(clock uint64, renewed []byte) {
 	f.rows = nil
 	f.bytes = 0
 	f.renewals = renewed
+	f.renewalsSum = integrity.Sum(renewed)
 	f.notify()
 }
 
@@ -266,7 +287,13 @@ func (f *feed) restart(clock uint64, renewed []byte) {
 func (f *feed) renewalsFor(cursor uint64) (rows []byte, next uint64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.renewals, f.begin, len(f.renewals) > 0 && cursor < f.begin
+	ok = len(f.renewals) > 0 && cursor < f.begin
+	if ok && integrity.Sum(f.renewals) != f.renewalsSum { // DOCUMENTS6
+		f.renewals = nil
+		f.onDamage()
+		return nil, f.begin, false
+	}
+	return f.renewals, f.begin, ok
 }
 
 // dropRenewals discards the renewals after renewalRetention.
@@ -315,6 +342,12 @@ func (f *feed) collect(
 		}
 		if len(tables) > 0 && !slices.Contains(tables, x.table) {
 			continue
+		}
+
+		if x.checksum() != x.sum { // DOCUMENTS6
+			f.evict(i + 1)
+			f.onDamage()
+			return nil, f.last, true, nil
 		}
 
 		row := x.row

@@ -69,3 +69,27 @@ func BenchmarkUnwatched(b *testing.B) {
 		s.applied(1, a)
 	}
 }
+
+// DOCUMENTS6
+func TestDamagedFeedLosesItsCursors(t *testing.T) {
+	found := 0
+	f := &feed{onDamage: func() { found++ }}
+	f.restart(10, []byte("renewals"))
+	for version := uint64(11); version <= 13; version++ {
+		f.recordLive(&message.FeedRow{Key: []byte("12345678a"), Index: version, Version: version, Edit: []byte("edit")})
+	}
+
+	f.renewals[0] ^= 1
+	if rows, _, ok := f.renewalsFor(9); ok {
+		t.Errorf("got the renewals %q", rows)
+	}
+	f.rows[1].row[3] ^= 1
+	for _, cursor := range []uint64{10, 11} {
+		if rows, next, lost, _ := f.since(cursor, nil); !lost || len(rows) > 0 || next != 13 {
+			t.Errorf("cursor %d: rows %q, next %d, lost %v", cursor, rows, next, lost)
+		}
+	}
+	if rows, _, lost, _ := f.since(12, nil); lost || len(rows) == 0 || found != 2 {
+		t.Errorf("after the damaged row: rows %q, lost %v; damage was reported %d times", rows, lost, found)
+	}
+}

@@ -132,14 +132,15 @@ func (s *Service) cacheOf(id message.CompanyID) *cache {
 }
 
 // dirtyRows returns a company's documents that are not yet written back, by key.
-func (s *Service) dirtyRows(id message.CompanyID) map[string]message.Row {
+func (s *Service) dirtyRows(id message.CompanyID) (rows map[string]message.Row) {
 	c := s.cacheOf(id)
 	if c == nil {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.unlock()
-	return c.set.Unwritten()
+	c.guard(func() { rows = c.set.Unwritten() })
+	return rows
 }
 
 // idle reports whether no namespace is live and no cache was used since the node started. Requests then take the ordinary path.

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/documents/mirror"
 	"dmalloc/internal/server/service"
@@ -67,6 +68,9 @@ type Config struct {
 // New returns the document service of a node.
 func New(host service.Host, cfg Config) *Service {
 	feeds := newFeedTable(feedLimits{bytes: cfg.Thresholds.FeedBytes, valueBytes: cfg.Thresholds.FeedValueBytes})
+	feeds.onDamage = func() {
+		host.Log().Error(integrity.DamagedCopy, "copy", "a change feed", "action", "told its watchers to read again")
+	}
 	return &Service{
 		host:        host,
 		cfg:         cfg,

@@ -76,7 +76,10 @@ func (c *cache) startWriteBack() {
 
 	// Add the dirty documents. sent is their number.
 	var sent int
-	m.Data, sent = c.set.NextWriteBack(cmp.Or(c.s.cfg.Thresholds.WriteBackBytes, maxWriteBackBytes))
+	limit := cmp.Or(c.s.cfg.Thresholds.WriteBackBytes, maxWriteBackBytes)
+	if !c.guard(func() { m.Data, sent = c.set.NextWriteBack(limit) }) {
+		return
+	}
 	if sent == 0 && q.Reserve == 0 {
 		return
 	}

@@ -15,6 +15,8 @@
 //	LIVE3  A document that was changed in the log by someone else is never overwritten with a state derived from an older
 //	    version. It is evicted instead.
 //	LIVE4  A retried request gets its first outcome. Replies reach the log's client table together with their document.
+//	LIVE5  A document that does not match its checksum is neither served nor written back. If it is dirty, Verify, Unwritten and
+//	    NextWriteBack call integrity.Fail, and the caller must discard the Set.
 //
 // Next: cache.go of internal/server/documents, which drives it.
 package live

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -45,16 +46,36 @@ type Set struct {
 
 // doc is a cached document, or a record of its absence.
 type doc struct {
-	key       string
-	version   uint64        // 0 if it does not exist
+	content
+	sum       uint64        // of content (LIVE5)
 	logged    uint64        // its version in the log
-	value     []byte        // the stored encoding; immutable
 	sent      uint64        // the version in its last write-back
 	uncertain []uint64      // versions whose write-back has an unknown outcome, so the log may have one of them instead of logged
 	full      bool          // its last write-back failed, because the company had no space for it
 	dirty     bool          // it is in the queue
 	answers   unlogged      // the replies to its changes that the log does not have yet
 	element   *list.Element // its place in Set.lru
+}
+
+// content is what readers see of a document, and what is written back.
+type content struct {
+	key     string
+	version uint64 // 0 if it does not exist
+	value   []byte // the stored encoding; immutable
+}
+
+func (d *doc) setContent(c content) {
+	d.content = c
+	d.sum = integrity.DeepSum(&d.content)
+}
+
+func (d *doc) intact() bool { return integrity.DeepSum(&d.content) == d.sum }
+
+// check calls integrity.Fail unless d is intact.
+func (d *doc) check() {
+	if !d.intact() {
+		integrity.Fail("a live document that was not written back yet")
+	}
 }
 
 const overhead = 256 // memory of a document in addition to its key and value
@@ -100,6 +121,7 @@ func (s *Set) Dirty() bool { return len(s.queue) > 0 }
 func (s *Set) Unwritten() map[string]message.Row {
 	rows := make(map[string]message.Row, len(s.queue))
 	for _, d := range s.queue {
+		d.check()
 		if d.version != d.logged {
 			rows[d.key] = message.Row{Key: []byte(d.key), Version: d.version, Size: uint64(len(d.value))}
 		}
@@ -115,10 +137,26 @@ func (s *Set) Load(key string, version uint64, value []byte) {
 	if s.docs[key] != nil {
 		return
 	}
-	d := &doc{key: key, version: version, logged: version, value: value}
+	d := &doc{logged: version}
+	d.setContent(content{key, version, value})
 	d.element = s.lru.PushBack(d)
 	s.docs[key] = d
 	s.bytes += d.size()
+}
+
+// Verify checks a document, if it is cached, and must precede each request that uses it (LIVE5). It evicts a damaged document
+// that is clean, so that the caller loads it again. For a dirty one it calls integrity.Fail.
+func (s *Set) Verify(key []byte) (evicted bool) {
+	d := s.docs[string(key)]
+	switch {
+	case d == nil:
+	case d.dirty:
+		d.check()
+	case !d.intact():
+		s.forget(d)
+		return true
+	}
+	return false
 }
 
 // Get returns a document. known reports whether the Set has cached the document or its absence.
@@ -157,6 +195,7 @@ func (s *Set) forget(d *doc) {
 func (s *Set) NextWriteBack(limit int) (rows []byte, n int) {
 	s.sending = 0
 	for _, d := range s.queue {
+		d.check()
 		// The log accepts the row only if it still has the version Before (LIVE3). Here, Edit carries the whole value.
 		r := message.FeedRow{Key: []byte(d.key), Version: d.version, Before: d.logged}
 		if d.version != d.logged { // otherwise the log lacks only answers
@@ -281,8 +320,7 @@ func (s *Set) update(d *doc, version uint64, value []byte) {
 	if d.dirty { // waiting counts the old value; for a clean document, enqueue adds the new one
 		s.waiting += footprint(value) - footprint(d.value)
 	}
-	d.version = version
-	d.value = value
+	d.setContent(content{d.key, version, value})
 	s.bytes += d.size()
 	s.enqueue(d)
 }
