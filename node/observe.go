@@ -55,13 +55,13 @@ func (n *Node) forgetLeader(id message.CompanyID) {
 // pageTableSource gives the page table access to a replica's state.
 type pageTableSource struct{ r *owner.Replica }
 
-func (s pageTableSource) Extents(from message.Addr, n int) (out []sqlview.Extent) {
-	s.view(func(c *company.Company) {
+func (s pageTableSource) Extents(from message.Addr, n int) (out []sqlview.Extent, err error) {
+	err = service.View(s.r, func(c *company.Company) {
 		for _, x := range c.Extents(from, n) {
 			out = append(out, extentRow(x))
 		}
 	})
-	return out
+	return out, err
 }
 
 func (s pageTableSource) Summary() sqlview.Summary {
@@ -79,12 +79,10 @@ func (s pageTableSource) Summary() sqlview.Summary {
 	return out
 }
 
-func (s pageTableSource) Leases() (out []message.Lease) {
-	s.view(func(c *company.Company) { out = c.Leases(0, 0, math.MaxInt) }) // all, from the first address and token
-	return out
+func (s pageTableSource) Leases() (out []message.Lease, err error) {
+	err = service.View(s.r, func(c *company.Company) { out = c.Leases(0, 0, math.MaxInt) }) // all, from the first address and token
+	return out, err
 }
-
-func (s pageTableSource) view(f func(c *company.Company)) { service.View(s.r, f) }
 
 func extentRow(x company.Extent) sqlview.Extent {
 	return sqlview.Extent{

@@ -23,13 +23,16 @@ const orphanedRunGrace = 5 * time.Second
 func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Time) map[nodeSession]time.Time {
 	// Find the processes that have runs in this company.
 	found := map[nodeSession]bool{}
-	r.View(func(m owner.Machine) {
+	err := r.View(func(m owner.Machine) {
 		if h, ok := m.(*owner.Heap); ok {
 			for _, x := range h.Runs() {
 				found[nodeSession{x.Node, x.Session}] = true
 			}
 		}
 	})
+	if err != nil {
+		return nil
+	}
 
 	d := n.directory.Load()
 	now := time.Now()

@@ -31,13 +31,13 @@ func (n *Node) resolveTransactions(
 	due map[company.PendingKey]time.Time,
 ) map[company.PendingKey]time.Time {
 	var all []company.Pending
-	r.View(func(m owner.Machine) {
+	err := r.View(func(m owner.Machine) {
 		if h, ok := m.(*owner.Heap); ok {
 			all = h.Pending()
 		}
 	})
 	renewed := n.renewals.take(r.ID)
-	if len(all) == 0 {
+	if err != nil || len(all) == 0 {
 		return nil
 	}
 

@@ -16,8 +16,8 @@ import (
 // keysPerBatch bounds how many keys are listed under the replica's lock, which blocks applying entries.
 const keysPerBatch = 1000
 
-// List yields the documents of all local replicas, for the SQL table "documents".
-func (s *Service) List(yield func(sqlview.Document) bool) {
+// List yields the documents of all local replicas, for the SQL table "documents". It ends with an error if one is withdrawn.
+func (s *Service) List(yield func(sqlview.Document, error) bool) {
 	// Skip the namespaces that are being removed, of which only a part may be left.
 	namespaces := slices.DeleteFunc(s.host.Directory().Namespaces(), s.isBeingRemoved)
 	for _, r := range s.host.Replicas() {
@@ -39,7 +39,7 @@ func (s *Service) isBeingRemoved(ns message.Table) bool {
 		return false
 	}
 	return slices.ContainsFunc(s.host.Replicas(), func(r *owner.Replica) (dropped bool) {
-		service.View(r, func(c *company.Company) { _, dropped = c.Placement(string(id)) })
+		_ = service.View(r, func(c *company.Company) { _, dropped = c.Placement(string(id)) }) // listNamespace reports the error
 		return dropped
 	})
 }
@@ -47,7 +47,7 @@ func (s *Service) isBeingRemoved(ns message.Table) bool {
 // listNamespace yields a namespace's documents in one company, and reports whether yield wants more. Rows in dirty
 // override the replica's.
 func listNamespace(
-	r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(sqlview.Document) bool,
+	r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(sqlview.Document, error) bool,
 ) bool {
 	id, badID := hex.DecodeString(ns.ID)
 	key, badKey := tables.ParseKey(ns.Key)
@@ -69,7 +69,7 @@ func listNamespace(
 			Rev:     row.Version,
 			Size:    row.Size,
 			Dirty:   dirty,
-		})
+		}, nil)
 	}
 
 	// List the dirty documents first, and then the replica's other documents, in batches.
@@ -84,7 +84,10 @@ func listNamespace(
 
 	for from := first; ; {
 		var rows []message.Row
-		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) })
+		if err := service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) }); err != nil {
+			yield(sqlview.Document{}, err)
+			return false
+		}
 		for _, row := range rows {
 			if _, replaced := dirty[string(row.Key)]; replaced {
 				continue

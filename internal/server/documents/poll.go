@@ -183,10 +183,16 @@ func (c *cache) serveFeed(q *request) bool {
 	s := c.s
 	f := c.feed
 	poll := q.m.FeedRequest()
-	// answer and refuse, below, send the reply and return true, which is serveFeed's result.
+	// answer and refuse send the reply and return true, which is serveFeed's result.
+	refuse := func(code message.Code, why string) bool {
+		c.afterUnlock(func() { q.reply(q.m.Answer(code, why)) })
+		return true
+	}
 	answer := func(rows []byte, next uint64, lost bool) bool {
 		if lost || poll.Cursor == 0 { // tell the watcher which versions may have been lost with earlier leaders
-			service.View(c.r, func(x *company.Company) { rows = x.AppendGaps(slices.Clip(rows)) })
+			if err := service.View(c.r, func(x *company.Company) { rows = x.AppendGaps(slices.Clip(rows)) }); err != nil {
+				return refuse(message.CodeOf(err), err.Error())
+			}
 		}
 		a := q.m.Answer(message.Done, "")
 		a.Data = rows
@@ -210,10 +216,6 @@ func (c *cache) serveFeed(q *request) bool {
 	}
 
 	// Nothing has changed yet, so wait in a goroutine, if the node's limit of waiting polls allows it.
-	refuse := func(code message.Code, why string) bool {
-		c.afterUnlock(func() { q.reply(q.m.Answer(code, why)) })
-		return true
-	}
 	select {
 	case s.feeds.slots <- struct{}{}:
 	default:

@@ -21,8 +21,8 @@ import (
 // Each method checks the leader lease after its work and before it replies (DOCUMENTS2). Without the lease, another node may
 // have become the leader, so confirmLeadership asks a majority, and then serves the request again.
 
-// load reads a document into the cache. It returns false if a prepared transaction has locked the key, so that the
-// request must go through the log.
+// load reads a document into the cache. It returns false if a prepared transaction has locked the key, or if the replica is
+// withdrawn. The request must then go through the log.
 func (c *cache) load(key []byte) bool {
 	if _, _, known := c.set.Get(key); known {
 		return true
@@ -32,7 +32,7 @@ func (c *cache) load(key []byte) bool {
 	}
 
 	unlocked := false
-	service.View(c.r, func(x *company.Company) {
+	err := service.View(c.r, func(x *company.Company) {
 		var version uint64
 		version, unlocked = x.Version(key)
 		if !unlocked {
@@ -43,31 +43,32 @@ func (c *cache) load(key []byte) bool {
 		a := x.Read(m)
 		c.set.Load(string(key), version, a.Data[:a.Size]) // version 0 caches the fact that the document does not exist
 	})
-	return unlocked
+	return unlocked && err == nil
 }
 
-// misrouted reports whether items belong to another company. The replica must then answer, with a redirect.
+// misrouted reports whether items may belong to another company. The replica must then answer, with a redirect.
 func (c *cache) misrouted(items []message.Item) (is bool) {
-	service.View(c.r, func(x *company.Company) { is = x.Misrouted(items) })
-	return is
+	err := service.View(c.r, func(x *company.Company) { is = x.Misrouted(items) })
+	return is || err != nil
 }
 
-// locked reports whether a prepared transaction locks the key of an item. Moving keys to another company is one such
+// locked reports whether a prepared transaction may lock the key of an item. Moving keys to another company is one such
 // transaction.
 func (c *cache) locked(items []message.Item) (is bool) {
 	// Version's second result is false if the key is locked or has moved.
-	service.View(c.r, func(x *company.Company) {
+	err := service.View(c.r, func(x *company.Company) {
 		is = slices.ContainsFunc(items, func(item message.Item) bool {
 			_, free := x.Version(item.Key)
 			return !free
 		})
 	})
-	return is
+	return is || err != nil
 }
 
-// loggedVersion returns the version that a key has in the replica, which is its current one if it is not cached.
+// loggedVersion returns the version that a key has in the replica, which is its current one if it is not cached. The result
+// counts only if the replica still holds its lease afterward (DOCUMENTS2), which a withdrawn one does not.
 func (c *cache) loggedVersion(key []byte) (version uint64) {
-	service.View(c.r, func(x *company.Company) { version, _ = x.Version(key) })
+	_ = service.View(c.r, func(x *company.Company) { version, _ = x.Version(key) })
 	return version
 }
 
@@ -94,7 +95,9 @@ func (c *cache) serveChange(q *request) bool {
 	x := &q.items[q.changed] // the one item that changes a key; the others are checks
 	firstOutcome, repeated := c.set.Answered(q.m, x.Key)
 	if !repeated {
-		service.View(c.r, func(log *company.Company) { repeated = log.Answered(q.m) })
+		if err := service.View(c.r, func(log *company.Company) { repeated = log.Answered(q.m) }); err != nil {
+			return false
+		}
 		if repeated { // the company has stored the first reply, and returns it again
 			return false
 		}
@@ -164,7 +167,9 @@ func (c *cache) serveGet(q *request) bool {
 		}
 		message.Set(a, got)
 	} else { // an internal key of the namespace, such as its marker; those are never cached
-		service.View(c.r, func(x *company.Company) { a = x.Read(q.m) })
+		if err := service.View(c.r, func(x *company.Company) { a = x.Read(q.m) }); err != nil {
+			return false
+		}
 	}
 
 	if !c.r.HoldsLease() {

@@ -64,6 +64,6 @@ func (c *cache) hasSpace(space uint64) bool {
 	demand := c.s.demand[c.r.ID] // read before the free space, so that a request that finishes in between counts in one of them
 	c.s.mu.Unlock()
 	var free uint64
-	service.View(c.r, func(x *company.Company) { free = x.Status().LargestFree })
-	return space+demand <= free
+	err := service.View(c.r, func(x *company.Company) { free = x.Status().LargestFree })
+	return err == nil && space+demand <= free
 }

@@ -92,7 +92,7 @@ func (s *Service) applied(id message.CompanyID, a *company.Applied) {
 	if r == nil || !d.Settings.Packed {
 		return
 	}
-	service.View(r, func(c *company.Company) {
+	_ = service.View(r, func(c *company.Company) { // a withdrawn replica sends no replies, and so needs no hint
 		largest := c.Status().LargestFree
 		s.companies[id].free.Store(max(1, largest)) // a client takes 0 to mean that there is no hint
 	})

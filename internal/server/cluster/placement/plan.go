@@ -41,7 +41,11 @@ func (s *Service) planChanges(r *owner.Replica) {
 	ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 	defer cancel()
 	for ctx.Err() == nil && r.Leads() {
-		c := s.nextChange(directoryOf(r))
+		d, err := directoryOf(r)
+		if err != nil {
+			return
+		}
+		c := s.nextChange(d)
 		if c.Op == message.NONE {
 			return
 		}
@@ -144,11 +148,11 @@ func (s membershipChanges) stuck(d *message.Directory, now time.Time) func(messa
 }
 
 // directoryOf returns the current state of a local replica of the directory.
-func directoryOf(r *owner.Replica) (d *message.Directory) {
-	r.View(func(m owner.Machine) {
+func directoryOf(r *owner.Replica) (d *message.Directory, err error) {
+	err = r.View(func(m owner.Machine) {
 		if s, ok := m.(*owner.Directory); ok {
 			d = s.Current()
 		}
 	})
-	return d
+	return d, err
 }

@@ -292,7 +292,7 @@ func freedAddresses(r *owner.Replica, m *message.Message) []message.Addr {
 		return []message.Addr{m.Address}
 	case message.COMMITPREPARED: // only its PREPARE had the items
 		var freed []message.Addr
-		service.View(r, func(c *company.Company) {
+		_ = service.View(r, func(c *company.Company) { // a withdrawn replica refuses m, which then frees nothing
 			items, _ := c.PreparedItems(m.Txn) // none if the transaction has ended
 			freed = message.FreedBy(items)
 		})

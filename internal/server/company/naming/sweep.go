@@ -24,10 +24,13 @@ func (s *Server) Sweep(r *owner.Replica) {
 
 	var pending, untagged []message.Name // the pending tags, and the company's entries from format 5
 	var report message.NameReport        // the first batch of ended tags
-	service.View(r, func(c *company.Company) {
+	err := service.View(r, func(c *company.Company) {
 		pending = c.PendingNames()
 		report = c.EndedNames()
 	})
+	if err != nil {
+		return
+	}
 	for _, e := range d.Names {
 		if e.Tag == 0 && homeOf(e) == r.ID {
 			untagged = append(untagged, e)
@@ -58,24 +61,29 @@ func (s *Server) syncEnded(ctx context.Context, r *owner.Replica, report message
 		if err != nil || lastBatch {
 			return
 		}
-		service.View(r, func(c *company.Company) { report = c.EndedNames() })
+		if err := service.View(r, func(c *company.Company) { report = c.EndedNames() }); err != nil {
+			return
+		}
 	}
 }
 
 // completePending completes those of the tags that are still pending.
 func (s *Server) completePending(ctx context.Context, r *owner.Replica, pending []message.Name) {
 	if len(pending) > 0 { // most have been completed by their own requests since Sweep listed them
-		service.View(r, func(c *company.Company) {
-			still := c.PendingNames()
-			pending = slices.DeleteFunc(pending, func(n message.Name) bool { return !slices.Contains(still, n) })
-		})
+		var still []message.Name
+		if err := service.View(r, func(c *company.Company) { still = c.PendingNames() }); err != nil {
+			return
+		}
+		pending = slices.DeleteFunc(pending, func(n message.Name) bool { return !slices.Contains(still, n) })
 	}
 
 	// A tag that waits for an unreachable company uses up the sweep's time, so it must not always come first.
 	rand.Shuffle(len(pending), func(i, j int) { pending[i], pending[j] = pending[j], pending[i] })
 	for _, e := range pending {
 		adopting := false
-		service.View(r, func(c *company.Company) { adopting = c.TagState(e) == message.TagAdopting })
+		if err := service.View(r, func(c *company.Company) { adopting = c.TagState(e) == message.TagAdopting }); err != nil {
+			return
+		}
 		_ = s.complete(ctx, r, e, adopting)
 	}
 }
@@ -108,7 +116,11 @@ func (s *Server) load(r *owner.Replica) {
 		return
 	}
 
-	for _, n := range inheritedTags(r) { // reject the tags that were pending before a recovery (NAMING4)
+	inherited, err := inheritedTags(r)
+	if err != nil {
+		return
+	}
+	for _, n := range inherited { // reject the tags that were pending before a recovery (NAMING4)
 		if !step(func(ctx context.Context) error { return Discard(ctx, s.host.Heap(), n, r.Generation) }) {
 			return
 		}
@@ -118,7 +130,9 @@ func (s *Server) load(r *owner.Replica) {
 	from := r.ID.Base()
 	report := message.NameReport{Company: r.ID}
 	for !report.Complete {
-		service.View(r, func(c *company.Company) { report.Names = c.Names(from, message.MaxNameBatch) })
+		if err := service.View(r, func(c *company.Company) { report.Names = c.Names(from, message.MaxNameBatch) }); err != nil {
+			return
+		}
 		report.Complete = len(report.Names) == 0
 		if !report.Complete {
 			from = report.Names[len(report.Names)-1].Address + 1
@@ -138,13 +152,13 @@ func (s *Server) load(r *owner.Replica) {
 // inheritedTags lists the pending tags that an earlier generation of a company has issued. A tag is at least the log index of the
 // entry that issued it, and an index contains its generation, so GenerationOf works for tags too. The list omits the tags that
 // adopt an entry from format 5, because those never add a name.
-func inheritedTags(r *owner.Replica) (inherited []message.Name) {
-	service.View(r, func(c *company.Company) {
+func inheritedTags(r *owner.Replica) (inherited []message.Name, err error) {
+	err = service.View(r, func(c *company.Company) {
 		for _, n := range c.PendingNames() {
 			if message.GenerationOf(n.Tag) != r.Generation && c.TagState(n) != message.TagAdopting {
 				inherited = append(inherited, n)
 			}
 		}
 	})
-	return inherited
+	return inherited, err
 }

@@ -115,7 +115,10 @@ func (s *Service) RejectReusedGeneration(r *owner.Replica, m *message.Message, r
 	}
 
 	var used uint64 // the generation of the newest version that the company has
-	service.View(r, func(c *company.Company) { used = c.VersionGeneration() })
+	if err := service.View(r, func(c *company.Company) { used = c.VersionGeneration() }); err != nil {
+		reply(m.Fail(err))
+		return true
+	}
 	if used < s.host.Directory().NextGeneration(r.ID) {
 		return false
 	}

@@ -22,16 +22,25 @@ type archivedRecord struct {
 	size    uint64
 }
 
-// newArchive copies s. It returns nil if ctx ends first.
+// newArchive copies s. It returns nil if ctx ends first. A damaged replica leaves an archive without records and leases.
 func newArchive(ctx context.Context, id message.CompanyID, s Source) *archive {
+	empty := &archive{id: id, summary: s.Summary()}
+	leases, err := s.Leases()
+	if err != nil {
+		return empty
+	}
+
 	a := &archive{
 		id:      id,
 		special: map[message.Addr]Extent{},
-		leases:  s.Leases(),
-		summary: s.Summary(),
+		leases:  leases,
+		summary: empty.summary,
 	}
 	for from := message.Addr(0); ctx.Err() == nil; {
-		page := s.Extents(from, recordsPerPage)
+		page, err := s.Extents(from, recordsPerPage)
+		if err != nil {
+			return empty
+		}
 		for _, e := range page {
 			a.records = append(a.records, archivedRecord{e.Address, e.Size})
 			if !e.isPlain(id) {
@@ -47,7 +56,7 @@ func newArchive(ctx context.Context, id message.CompanyID, s Source) *archive {
 }
 
 // Extents implements Source. It rebuilds each plain extent from its address and size.
-func (a *archive) Extents(from message.Addr, n int) (out []Extent) {
+func (a *archive) Extents(from message.Addr, n int) (out []Extent, err error) {
 	i, _ := slices.BinarySearchFunc(a.records, from, func(r archivedRecord, from message.Addr) int {
 		return cmp.Compare(r.address, from)
 	})
@@ -64,11 +73,11 @@ func (a *archive) Extents(from message.Addr, n int) (out []Extent) {
 		}
 		out = append(out, e)
 	}
-	return out
+	return out, nil
 }
 
-func (a *archive) Summary() Summary        { return a.summary }
-func (a *archive) Leases() []message.Lease { return a.leases }
+func (a *archive) Summary() Summary                 { return a.summary }
+func (a *archive) Leases() ([]message.Lease, error) { return a.leases, nil }
 
 // bytes estimates the archive's memory, at 16 bytes for each record and 128 more for each special one.
 func (a *archive) bytes() uint64 { return uint64(16*cap(a.records) + 128*len(a.special)) }

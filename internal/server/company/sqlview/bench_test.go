@@ -14,7 +14,7 @@ func (n plainSource) at(a message.Addr) Extent {
 	return Extent{Address: a, Size: 4096, State: message.Allocated, Home: a, HomeCompany: 1}
 }
 
-func (n plainSource) Extents(from message.Addr, most int) (out []Extent) {
+func (n plainSource) Extents(from message.Addr, most int) (out []Extent, err error) {
 	i := 0
 	if from > message.HeapBase {
 		i = int((from - message.HeapBase + 4095) / 4096)
@@ -22,12 +22,12 @@ func (n plainSource) Extents(from message.Addr, most int) (out []Extent) {
 	for ; i < int(n) && len(out) < most; i++ {
 		out = append(out, n.at(message.HeapBase+message.Addr(i)*4096))
 	}
-	return out
+	return out, nil
 }
 
 func (n plainSource) Summary() Summary { return Summary{} }
 
-func (n plainSource) Leases() []message.Lease { return nil }
+func (n plainSource) Leases() ([]message.Lease, error) { return nil, nil }
 
 func BenchmarkChanged(b *testing.B) {
 	table := openTable(b)

@@ -19,14 +19,14 @@ func toExtent(x company.Extent) Extent {
 	return Extent{Address: x.Address, Size: x.Size, State: x.State, Home: x.Home, HomeCompany: x.HomeCompany, Txn: x.Txn, Blocks: x.Blocks}
 }
 
-func (r companySource) Extents(from message.Addr, n int) (out []Extent) {
+func (r companySource) Extents(from message.Addr, n int) (out []Extent, err error) {
 	for _, x := range r.c.Extents(from, n) {
 		out = append(out, toExtent(x))
 	}
-	return out
+	return out, nil
 }
 
-func (r companySource) Leases() []message.Lease { return r.c.Leases(0, 0, 1000) }
+func (r companySource) Leases() ([]message.Lease, error) { return r.c.Leases(0, 0, 1000), nil }
 
 func (r companySource) Summary() Summary {
 	s := r.c.Status()
@@ -93,7 +93,7 @@ func TestViewFollowsCompany(t *testing.T) {
 				continue
 			}
 			clear(later.extents)
-			for _, e := range seen.Extents(0, 1<<20) {
+			for _, e := range extentsOf(seen) {
 				later.put(e)
 			}
 			m.compare(t, table)

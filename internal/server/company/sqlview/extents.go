@@ -97,7 +97,11 @@ func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 
 	// Choose the last address of this call, so that neither the records to insert nor the rows to delete exceed one page.
 	last := r.last
-	page := s.Extents(r.first, r.page)
+	page, err := s.Extents(r.first, r.page)
+	if err != nil {
+		b.err = err
+		return 0, true
+	}
 	if len(page) == r.page { // more records may follow
 		last = min(last, max(r.first, page[len(page)-1].Address)) // max makes r advance even if s returns records out of order
 	}

@@ -25,7 +25,7 @@ func newFake() *fakeSource {
 	return &fakeSource{extents: map[message.Addr]Extent{}, summary: Summary{Leader: message.NoNode, Capacity: 1 << 20}}
 }
 
-func (f *fakeSource) Extents(from message.Addr, n int) (out []Extent) {
+func (f *fakeSource) Extents(from message.Addr, n int) (out []Extent, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, a := range slices.Sorted(maps.Keys(f.extents)) {
@@ -33,7 +33,7 @@ func (f *fakeSource) Extents(from message.Addr, n int) (out []Extent) {
 			out = append(out, f.extents[a])
 		}
 	}
-	return out
+	return out, nil
 }
 
 func (f *fakeSource) Summary() Summary {
@@ -42,7 +42,13 @@ func (f *fakeSource) Summary() Summary {
 	return f.summary
 }
 
-func (f *fakeSource) Leases() []message.Lease { return nil }
+func (f *fakeSource) Leases() ([]message.Lease, error) { return nil, nil }
+
+// extentsOf returns all records of a source that cannot fail.
+func extentsOf(s Source) []Extent {
+	all, _ := s.Extents(0, 1<<30)
+	return all
+}
 
 func (f *fakeSource) put(e Extent) {
 	f.mu.Lock()
@@ -121,7 +127,7 @@ type model struct {
 
 func (m *model) extents() (extents, spans []string) {
 	for _, id := range slices.Sorted(maps.Keys(m.sources)) {
-		for _, e := range m.sources[id].Extents(0, 1<<30) {
+		for _, e := range extentsOf(m.sources[id]) {
 			if e.State == message.Free {
 				continue
 			}

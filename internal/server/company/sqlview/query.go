@@ -107,6 +107,9 @@ func (t *Table) refreshError(ctx context.Context, err error) error {
 		return t.interrupted(ctx)
 	}
 	_ = t.freeDatabase()
+	if message.CodeOf(err) == message.Retry { // from a Source
+		return err
+	}
 	if outOfMemory(err) {
 		return message.Errorf(message.OutOfMemory,
 			"the rows that this query needs do not fit in the page table's %s; use `t` to list allocations, "+

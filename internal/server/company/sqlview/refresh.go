@@ -100,7 +100,9 @@ func (b *batch) companies(d *message.Directory, all []companyState) {
 func (b *batch) leases(all []companyState) {
 	b.exec(sqlClearLeases)
 	for _, c := range all {
-		for _, l := range c.source.Leases() {
+		leases, err := c.source.Leases()
+		b.err = cmp.Or(b.err, err)
+		for _, l := range leases {
 			b.exec(
 				sqlPutLease,
 				int64(c.id),
@@ -166,8 +168,8 @@ func (b *batch) watches(all []message.Watched) {
 func (t *Table) writeDocuments(ctx context.Context, b *batch) {
 	b.exec(sqlClearDocs)
 	t.roundRows.Store(0)
-	for d := range t.Documents { // Documents is an iterator
-		b.err = cmp.Or(b.err, ctx.Err())
+	for d, err := range t.Documents { // Documents is an iterator
+		b.err = cmp.Or(b.err, err, ctx.Err())
 		if b.err != nil {
 			return
 		}

@@ -34,10 +34,11 @@ type Summary struct {
 }
 
 // Source reads a company's local replica under the owner's lock. Only Query and Run call its methods, never Changed or Attach.
+// While the replica is being repaired, they fail with the code Retry, and so does a query that needs them.
 type Source interface {
-	Extents(from message.Addr, n int) []Extent // at most n records that start at from or later, by address
+	Extents(from message.Addr, n int) ([]Extent, error) // at most n records that start at from or later, by address
 	Summary() Summary
-	Leases() []message.Lease
+	Leases() ([]message.Lease, error)
 }
 
 // idleTime is how long the database outlives the last query.
@@ -67,7 +68,7 @@ type Table struct {
 	// Watched lists the documents that are watched through this node, and Documents lists those that it stores. Each is called
 	// for queries that mention its table, and may be nil. Set them before calling any method.
 	Watched   func() []message.Watched
-	Documents iter.Seq[Document]
+	Documents iter.Seq2[Document, error]
 
 	mu        sync.Mutex                     // guards the fields below
 	companies map[message.CompanyID]*pending // each company's Source, dirty ranges and log lines (pending.go)

@@ -132,7 +132,7 @@ func TestConcurrentChangesAndQueries(t *testing.T) {
 					}
 				}
 			}
-			want := int64(len(s.Extents(0, n)))
+			want := int64(len(extentsOf(s)))
 			rows, err := table.Query(ctx, fmt.Sprintf("SELECT count(*), sum(size) FROM extents WHERE company = %s", id), 0)
 			if err != nil || rows.Rows[0][0] != want {
 				t.Errorf("company %s has %v records, %v; want %d", id, rows.Rows, err, want)
@@ -150,7 +150,7 @@ type hookedSource struct {
 	before func()
 }
 
-func (s *hookedSource) Extents(from message.Addr, n int) []Extent {
+func (s *hookedSource) Extents(from message.Addr, n int) ([]Extent, error) {
 	s.before()
 	return s.Source.Extents(from, n)
 }
@@ -251,4 +251,28 @@ func TestUnusedTableCostsNothing(t *testing.T) {
 			checkUnused("long after a query")
 		}
 	})
+}
+
+// withdrawnSource is a replica that is being repaired.
+type withdrawnSource struct{ Source }
+
+var errWithdrawn = message.Errorf(message.Retry, "the replica is withdrawn")
+
+func (withdrawnSource) Extents(message.Addr, int) ([]Extent, error) { return nil, errWithdrawn }
+func (withdrawnSource) Leases() ([]message.Lease, error)            { return nil, errWithdrawn }
+
+// A query must not pass off a replica that it cannot read as an empty one.
+func TestQueryOfWithdrawnReplicaFails(t *testing.T) {
+	table := openTable(t)
+	table.Attach(1, withdrawnSource{plainSource(10)})
+	for _, query := range []string{"SELECT count(*) FROM allocations", "SELECT count(*) FROM leases"} {
+		if rows, err := table.Query(t.Context(), query, 0); message.CodeOf(err) != message.Retry {
+			t.Errorf("%s gives %v, %v; want Retry", query, rows.Rows, err)
+		}
+	}
+
+	table.Attach(1, plainSource(10))
+	if got := queryRows(t, table, "SELECT count(*) FROM allocations"); got[0] != "10" {
+		t.Errorf("after the repair, there are %v allocations, want 10", got)
+	}
 }

@@ -71,7 +71,7 @@ func (s *Lessor) retryAfterFreeze(w *waiter) {
 func (s *Lessor) refreshFreeze(id message.CompanyID) {
 	var token uint64
 	if r := s.host.Replica(id); r != nil {
-		service.View(r, func(c *company.Company) { token, _ = c.Frozen() })
+		_ = service.View(r, func(c *company.Company) { token, _ = c.Frozen() }) // a withdrawn replica is as good as none
 	}
 	s.mu.Lock()
 	t := s.stateOf(id)
@@ -99,7 +99,9 @@ const (
 func (s *Lessor) EndAbandonedFreeze(r *owner.Replica, lastAwaited func(token uint64) time.Time) {
 	// left is the time until the freeze's deadline, and 0 if it has none.
 	token, left := uint64(0), uint64(0)
-	service.View(r, func(c *company.Company) { token, left = c.Frozen() })
+	if err := service.View(r, func(c *company.Company) { token, left = c.Frozen() }); err != nil {
+		return
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

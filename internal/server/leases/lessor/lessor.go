@@ -215,7 +215,7 @@ func (s *Lessor) restored(id message.CompanyID) {
 // currentLeases returns the leases in the local replica of a company.
 func (s *Lessor) currentLeases(id message.CompanyID) (all []leases.Lease) {
 	if r := s.host.Replica(id); r != nil {
-		service.View(r, func(c *company.Company) { all = c.AllLeases() })
+		_ = service.View(r, func(c *company.Company) { all = c.AllLeases() }) // a withdrawn replica is as good as none
 	}
 	return all
 }

@@ -222,7 +222,8 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 	r := s.host.Replica(id)
 	leads := r != nil && r.Leads() && s.host.Context().Err() == nil
 	if leads {
-		service.View(r, func(c *company.Company) { all = c.Mappings() })
+		err := service.View(r, func(c *company.Company) { all = c.Mappings() })
+		leads = err == nil
 	}
 
 	s.mu.Lock()

@@ -159,6 +159,9 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 		}
 		return code == message.Done
 	})
+	if r.Withdrawal() != nil { // the checks may have seen nothing of its state, and it refuses m by itself
+		return message.Done, ""
+	}
 	return code, why
 }
 
@@ -184,18 +187,19 @@ func reserved(id string) bool {
 // dropped reports whether the company has marked a table as dropped. It then refuses changes by itself, and requests must still
 // reach it, because it may have stored replies for retries.
 func dropped(r *owner.Replica, id string) (is bool) {
-	service.View(r, func(c *company.Company) { _, is = c.Placement(id) })
+	_ = service.View(r, func(c *company.Company) { _, is = c.Placement(id) }) // check ignores the result for a withdrawn replica
 	return is
 }
 
 // doubts compares a table's placement record in a local replica with the directory. It returns the slots that the replica may have
 // given away, and the number of those that it may lack. Neither exists if the table is dropped or has never moved.
-func doubts(r *owner.Replica, id string, t *message.Table) (surplus []int, lacking int) {
+func doubts(r *owner.Replica, id string, t *message.Table) (surplus []int, lacking int, err error) {
 	var record *slots.Record
 	gone := false
-	service.View(r, func(c *company.Company) { record, gone = c.Placement(id) })
-	if gone || t.Moves == 0 {
-		return nil, 0
+	err = service.View(r, func(c *company.Company) { record, gone = c.Placement(id) })
+	if err != nil || gone || t.Moves == 0 {
+		return nil, 0, err
 	}
-	return slots.Doubts(record, t, r.ID)
+	surplus, lacking = slots.Doubts(record, t, r.ID)
+	return surplus, lacking, nil
 }

@@ -37,13 +37,13 @@ func (g *Guard) sweep(ctx context.Context, r *owner.Replica) {
 		var id string
 		var keys []message.Row
 		c := g.tables()
-		service.View(r, func(state *company.Company) {
+		err := service.View(r, func(state *company.Company) {
 			if c.current(r) && message.GenerationOf(state.Status().Index) == r.Generation { // otherwise it is still loading
 				id, keys = c.orphans(state)
 				x.swept = len(keys) == 0 && len(state.Pending()) == 0 // a prepared transaction may still add some
 			}
 		})
-		if len(keys) == 0 {
+		if err != nil || len(keys) == 0 {
 			return
 		}
 

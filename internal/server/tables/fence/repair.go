@@ -49,7 +49,9 @@ func (g *Guard) surplus(r *owner.Replica, id string, t *message.Table) []int {
 	// A log index includes its generation. Until the replica has loaded the state of its own, any slot of a moved table is in
 	// doubt.
 	var index uint64
-	r.View(func(m owner.Machine) { index = m.Index() })
+	if err := r.View(func(m owner.Machine) { index = m.Index() }); err != nil {
+		return nil // it serves no key
+	}
 	stillLoading := message.GenerationOf(index) != r.Generation
 	if t.Moves > 0 && stillLoading {
 		all := make([]int, t.SlotCount())
@@ -59,8 +61,8 @@ func (g *Guard) surplus(r *owner.Replica, id string, t *message.Table) []int {
 		return all
 	}
 
-	surplus, _ := doubts(r, id, t) // compares the company's placement record with the directory
-	if len(surplus) == 0 {
+	surplus, _, err := doubts(r, id, t) // compares the company's placement record with the directory
+	if err == nil && len(surplus) == 0 {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		x.done[strings.Clone(id)] = true // with a copy as the key, the caller's id does not escape to the heap
@@ -109,7 +111,7 @@ func (g *Guard) Lacking(company message.CompanyID) (names []string) {
 		return nil
 	}
 	for id, t := range g.tables().byID {
-		if _, lacking := doubts(r, id, t); lacking > 0 {
+		if _, lacking, err := doubts(r, id, t); err == nil && lacking > 0 {
 			names = append(names, t.Name)
 		}
 	}

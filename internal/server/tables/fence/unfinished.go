@@ -84,7 +84,10 @@ func (g *Guard) search(c *catalog) map[unfinished]bool {
 			continue
 		}
 		for id, t := range c.byID {
-			marker := markerOf(r, id)
+			marker, err := markerOf(r, id)
+			if err != nil {
+				break
+			}
 			readOnly := marker == slots.MarkerReadOnly
 			mayHaveKeys := int(r.ID) < t.Reach()
 			switch {
@@ -114,11 +117,11 @@ func (g *Guard) finish(ctx context.Context, c *catalog, work unfinished) {
 }
 
 // markerOf returns the type of a table's marker in a local replica, or 0 if there is none.
-func markerOf(r *owner.Replica, id string) (kind uint64) {
-	service.View(r, func(c *company.Company) {
+func markerOf(r *owner.Replica, id string) (kind uint64, err error) {
+	err = service.View(r, func(c *company.Company) {
 		if marker, found := c.KeyTree().Find(slots.MarkerKey(id)); found {
 			kind = uint64(marker.Kind)
 		}
 	})
-	return kind
+	return kind, err
 }

@@ -166,9 +166,10 @@ func (q *Queue) followAnswers(l *lock, x request) bool {
 	})
 }
 
-// token returns the lock's token in the applied state, or 0 if it is free.
+// token returns the lock's token in the applied state, or 0 if it is free. It also returns 0 for a withdrawn replica, so that
+// the waiters are passed on to it, and are refused.
 func (l *lock) token(r *owner.Replica) (token uint64) {
-	service.View(r, func(c *company.Company) {
+	_ = service.View(r, func(c *company.Company) {
 		if e, found := c.KeyTree().Find(l.key); found {
 			token = e.Version
 		}
@@ -205,7 +206,9 @@ func (q *Queue) acquire(r *owner.Replica, l *lock, x request) {
 	mayWait := x.delay > 0 && q.queued < maxQueued && r.Leads()
 	waits := mayWait && l.busy(r)
 	if waits { // a retry of a request that the company has answered needs only the stored reply, so it does not wait
-		service.View(r, func(c *company.Company) { waits = !c.HasReply(x.m) })
+		answered := false
+		err := service.View(r, func(c *company.Company) { answered = c.HasReply(x.m) })
+		waits = err == nil && !answered
 	}
 
 	if waits && !l.polled {

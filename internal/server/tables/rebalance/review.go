@@ -73,7 +73,10 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	}
 
 	// Decide whether a move is needed: the company is full or blocked, or has too large a share of some table (uneven).
-	from, _ := usage(d, r) // this company's load
+	from, _, err := usage(d, r) // this company's load
+	if err != nil {
+		return true, err
+	}
 	from.Blocked = blocked != nil
 	policy := balance.PolicyOf(d)
 	uneven := func(t message.Table) bool { return policy.Uneven(&t, from) }
@@ -107,7 +110,10 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 			continue
 		}
 		if x.measured.bytes[t.ID] == nil {
-			x.measured.bytes[t.ID] = s.measure(r, t)
+			x.measured.bytes[t.ID], err = s.measure(r, t)
+			if err != nil {
+				return true, err
+			}
 		}
 		parts = append(parts, balance.Part{Table: t, Bytes: x.measured.bytes[t.ID], Waiting: demand[t.ID]})
 	}
@@ -226,18 +232,20 @@ func (m *measurement) keepFor(now time.Time, l layout, from balance.Load) {
 }
 
 // measure adds up the sizes of a table's keys in a local replica, by slot.
-func (s *Service) measure(r *owner.Replica, t *message.Table) []uint64 {
+func (s *Service) measure(r *owner.Replica, t *message.Table) ([]uint64, error) {
 	bytes := make([]uint64, t.SlotCount())
 	id, err := hex.DecodeString(t.ID)
 	if err != nil { // no client can have stored anything
-		return bytes
+		return bytes, nil
 	}
 
 	layout := slots.LayoutOf(t)
 	from, end := string(id), string(id)+"\xff" // the range of the table's keys
 	for s.host.Context().Err() == nil {
 		var rows []message.Row
-		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) })
+		if err := service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) }); err != nil {
+			return nil, err
+		}
 		for _, row := range rows {
 			if slots.Placed(row.Key) { // other keys belong to no slot, and never move
 				bytes[layout.Slot(row.Key)] += company.StoredSize(row.Key, row.Size)
@@ -248,5 +256,5 @@ func (s *Service) measure(r *owner.Replica, t *message.Table) []uint64 {
 		}
 		from = string(rows[len(rows)-1].Key) + "\x00" // the smallest key after the last one
 	}
-	return bytes
+	return bytes, nil
 }

@@ -112,7 +112,10 @@ func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
 	q := &s.queues[r.ID]
 	began := time.Now()
 	waiters := q.current() // the changes that wait for space, or nil
-	load, index := usage(d, r)
+	load, index, err := usage(d, r)
+	if err != nil { // the replica is withdrawn, and so is about to lose its leadership and its waiters
+		return false
+	}
 	// due also updates the schedule, so it is called even if there are waiters.
 	if !x.due(began, layoutOf(d), load, index) && waiters == nil {
 		return time.Since(x.moved) < settleTime // a table that has just moved may still be growing
@@ -136,18 +139,18 @@ func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
 }
 
 // usage returns how full a local replica is, and the index of its last entry.
-func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64) {
+func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64, err error) {
 	l.Company = r.ID
 	if c := d.Company(r.ID); c != nil {
 		l.Capacity = c.Capacity
 	}
-	service.View(r, func(c *company.Company) {
+	err = service.View(r, func(c *company.Company) {
 		status := c.Status()
 		l.Stored = c.Stored()
 		l.LargestFree = status.LargestFree
 		index = status.Index
 	})
-	return l, index
+	return l, index, err
 }
 
 // layout summarizes the parts of the directory that decide about moves. It serves mainly to notice that they have changed.

@@ -29,7 +29,11 @@ func (s *Service) AddTable(m *message.Message, reply service.Reply) {
 		return
 	}
 
-	first, _ := usage(d, r) // the load of company 1
+	first, _, err := usage(d, r) // the load of company 1
+	if err != nil {
+		s.host.Submit(m, reply)
+		return
+	}
 	s.host.Submit(m, func(a *message.Message) {
 		if a.Status != message.Done || first.HasAmpleSpace() {
 			reply(a)
