@@ -9,7 +9,7 @@ import (
 // Check verifies KEYTREE1, KEYTREE3, KEYTREE6 and the counters, in linear time.
 func (t *Tree) Check() error {
 	c := checker{depth: -1}
-	c.check(t.root, 0, t.generation)
+	c.check(t.top(), 0, t.generation)
 	if c.broken == "" && (c.len != t.len || c.bytes != t.bytes) {
 		c.broken = "the counters of keys and bytes are wrong"
 	}
@@ -57,7 +57,7 @@ func (c *checker) check(n *node, depth int, generation uint64) {
 		c.last, c.key = c.key, c.last
 		c.afterEntry = n.isLeaf()
 		if !n.isLeaf() {
-			c.check(n.children[i], depth+1, n.generation)
+			c.check(n.child(i), depth+1, n.generation)
 		}
 	}
 

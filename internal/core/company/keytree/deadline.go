@@ -8,9 +8,9 @@ func earlier(a, b uint64) uint64 { return min(a-1, b-1) + 1 }
 // deadlineAt returns the deadline of an entry or a child.
 func (n *node) deadlineAt(i int) uint64 {
 	if n.isLeaf() {
-		return n.entries[i].Deadline()
+		return n.entry(i).Deadline()
 	}
-	return n.children[i].deadline
+	return n.child(i).deadline
 }
 
 // earliest computes the node's deadline, which is the earliest among its entries or children.
@@ -25,19 +25,19 @@ func (n *node) earliest() (deadline uint64) {
 // if the old deadline was the earliest.
 func (n *node) replaceDeadline(old, next uint64) {
 	if old != 0 && old == n.deadline {
-		n.deadline = n.earliest()
+		n.setDeadline(n.earliest())
 	} else {
-		n.deadline = earlier(n.deadline, next)
+		n.setDeadline(earlier(n.deadline, next))
 	}
 }
 
 // NextDeadline returns the earliest deadline of all keys, or 0 if none has one.
-func (t *Tree) NextDeadline() uint64 { return t.root.deadline }
+func (t *Tree) NextDeadline() uint64 { return t.top().deadline }
 
 // NextDeadlineOutside is NextDeadline for the keys that are not in [from, before). It takes logarithmic time. from must be less than
 // before.
 func (t *Tree) NextDeadlineOutside(from, before []byte) uint64 {
-	return t.root.earliestOutside(from, before)
+	return t.top().earliestOutside(from, before)
 }
 
 // earliestOutside returns the earliest deadline below n that is not in [from, before). A nil bound is no bound.
@@ -55,7 +55,7 @@ func (n *node) earliestOutside(from, before []byte) (deadline uint64) {
 		case i < first || i >= end:
 			deadline = earlier(deadline, n.deadlineAt(i))
 		case !n.isLeaf() && (i == first && from != nil || i == end-1 && before != nil): // the child may extend beyond the range
-			deadline = earlier(deadline, n.children[i].earliestOutside(only(i == first, from), only(i == end-1, before)))
+			deadline = earlier(deadline, n.child(i).earliestOutside(only(i == first, from), only(i == end-1, before)))
 		}
 	}
 	return deadline
@@ -69,17 +69,17 @@ func (t *Tree) Overdue(now uint64, f func(key []byte, e Entry) bool) {
 	var due queue
 	var key []byte
 	const pathBits = 64 // the root's path is empty, so all bits of candidate.path are still unused
-	due.expand(t.root, now, 0, pathBits)
+	due.expand(t.top(), now, 0, pathBits)
 	for len(due) > 0 {
 		x := due[0]
 		heap.Pop(&due)
 		if !x.node.isLeaf() {
-			due.expand(x.node.children[x.i], now, x.path, x.shift)
+			due.expand(x.node.child(x.i), now, x.path, x.shift)
 			continue
 		}
 
 		key = x.node.keys.appendKey(key[:0], x.i)
-		if !f(key, x.node.entries[x.i]) {
+		if !f(key, x.node.entry(x.i)) {
 			return
 		}
 	}

@@ -20,6 +20,7 @@
 //	KEYTREE5  The leaf chunks, concatenated, are the rows of all keys in order, as in a Raft snapshot. A program that knows only
 //	    streams can therefore read the tree as one.
 //	KEYTREE6  An inner node's count is the number of keys below it.
+//	KEYTREE7  No result depends on a flipped bit, and no change gives one a valid check. A method that meets one calls integrity.Fail.
 //
 // [Scan], [Digest] and [View] encode ranges of keys for replies. The package is pure.
 package keytree

@@ -19,8 +19,8 @@ func (n *node) size() int {
 // recount restores KEYTREE6 after the node's children have been replaced.
 func (n *node) recount() {
 	n.count = 0
-	for _, child := range n.children {
-		n.count += child.size()
+	for i := range n.children {
+		n.count += n.child(i).size()
 	}
 }
 
@@ -29,13 +29,13 @@ func (t *Tree) Count(from, before []byte) uint64 { return uint64(max(t.rank(befo
 
 // rank returns the number of keys that are less than key.
 func (t *Tree) rank(key []byte) (rank int) {
-	n := t.root
+	n := t.top()
 	for !n.isLeaf() {
 		i := n.childFor(key)
-		for _, child := range n.children[:i] {
-			rank += child.size()
+		for k := range i {
+			rank += n.child(k).size()
 		}
-		n = n.children[i]
+		n = n.child(i)
 	}
 	i, _ := n.keys.search(key)
 	return rank + i
@@ -44,7 +44,7 @@ func (t *Tree) rank(key []byte) (rank int) {
 // HasOverdue reports whether a key in [from, before) has expired at now, in logarithmic time.
 func (t *Tree) HasOverdue(from, before []byte, now uint64) bool {
 	// Count excludes an empty or reversed range, and a nil before, which hasOverdue would take for no bound.
-	return t.Count(from, before) > 0 && t.root.hasOverdue(from, before, now)
+	return t.Count(from, before) > 0 && t.top().hasOverdue(from, before, now)
 }
 
 func (n *node) hasOverdue(from, before []byte, now uint64) bool {
@@ -56,7 +56,7 @@ func (n *node) hasOverdue(from, before []byte, now uint64) bool {
 		}
 		// The overdue key of a child may be outside the range, so the search descends. from applies only to the first child, and
 		// before only to the last.
-		if n.isLeaf() || n.children[i].hasOverdue(only(i == first, from), only(i == end-1, before), now) {
+		if n.isLeaf() || n.child(i).hasOverdue(only(i == first, from), only(i == end-1, before), now) {
 			return true
 		}
 	}
@@ -94,11 +94,11 @@ func (t *Tree) DeleteFirst(
 	})
 
 	// Then delete them, a leaf at a time. The later keys move up, so the next one to delete always has the same rank.
-	// t.own copies a node that a snapshot shares, so that it may be changed.
 	first := t.rank(from)
 	for left := deleted; left > 0; {
-		left -= t.deleteRun(t.own(&t.root), first, left)
+		left -= t.deleteRun(t.ownRoot(), first, left)
 		t.collapseRoot()
+		t.reseal()
 	}
 
 	// The values were collected in the order of their keys. Sorting them by address lets more of them be joined.
@@ -126,17 +126,17 @@ func (t *Tree) deleteRun(n *node, rank, limit int) (deleted int) {
 		t.removeEntries(n, rank, rank+deleted)
 	} else {
 		i := 0
-		for ; rank >= n.children[i].size(); i++ {
-			rank -= n.children[i].size()
+		for ; rank >= n.child(i).size(); i++ {
+			rank -= n.child(i).size()
 		}
-		child := t.own(&n.children[i])
+		child := t.ownChild(n, i)
 		deleted = t.deleteRun(child, rank, limit)
 		t.mergeIfSparse(n, i)
-		n.count -= deleted
+		n.addCount(-deleted)
 	}
 
 	if n.deadline != 0 { // the key with the earliest deadline may be gone
-		n.deadline = n.earliest()
+		n.setDeadline(n.earliest())
 	}
 	return deleted
 }

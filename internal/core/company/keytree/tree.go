@@ -20,6 +20,7 @@ type node struct {
 	generation uint64  // in which the node or one below it last changed
 	deadline   uint64  // the earliest of the keys below it (KEYTREE3); 0 if there is none
 	count      int     // the number of keys below it (KEYTREE6); only in an inner node
+	seal       uint64  // checks the other fields (guard.go)
 }
 
 func (n *node) isLeaf() bool { return n.children == nil }
@@ -37,18 +38,18 @@ func (n *node) childFor(key []byte) int {
 // objects of the same sizes, and keep those spans resident when they are nearly empty.
 type leafBlock struct {
 	node
-	boundsArray  [maxKeys + 1]uint32
+	boundsArray  [maxKeys + 1]bound
 	dataArray    [inlineBytes]byte // longer data is allocated separately
 	entriesArray [maxKeys]Entry
 }
 
 const (
-	inlineBytes    = 252
+	inlineBytes    = 244
 	leafBlockBytes = 2688 // the allocator's size class, which inlineBytes fills
 	innerNodeBytes = 128  // an inner node without its arrays
 )
 
-// newLeaf returns a leaf with copies of the keys and entries.
+// newLeaf returns a leaf with copies of the keys and entries. The caller must seal it.
 func (t *Tree) newLeaf(keys packed, entries []Entry) *node {
 	b := new(leafBlock)
 	b.keys = packed{
@@ -87,6 +88,7 @@ func (t *Tree) part(n *node, from, to int) (part *node) {
 	if n.deadline != 0 { // otherwise no key of n expires, and the search can be skipped
 		part.deadline = part.earliest()
 	}
+	part.reseal()
 	t.bytes += part.bytes()
 	return part
 }
@@ -102,6 +104,8 @@ type Tree struct {
 
 	fanout     int    // a node is split when it has this many keys
 	chunkBytes uint64 // the average size of a leaf chunk: see leafBytes
+
+	seal uint64 // checks the other fields (guard.go)
 }
 
 // A node is merged with a neighbor when a deletion leaves it with fewer than minKeys, or leaves the two with at most mergeKeys.
@@ -129,19 +133,26 @@ func New(fanout, chunkBytes int) *Tree {
 		chunkBytes: cmp.Or(uint64(chunkBytes), leafBytes),
 	}
 	t.root = t.newLeaf(packed{}, nil)
+	t.root.reseal()
+	t.reseal()
 	return t
 }
 
 // Snapshot returns the present state in constant time. It counts as a change of t. The result must not be changed, and may be
 // read while t changes.
 func (t *Tree) Snapshot() *Tree {
+	t.check()
 	frozen := *t
 	t.generation++
+	t.reseal()
 	return &frozen
 }
 
 // Len is the number of keys.
-func (t *Tree) Len() int { return t.len }
+func (t *Tree) Len() int {
+	t.check()
+	return t.len
+}
 
 // Bytes is the memory that the tree takes.
 func (t *Tree) Bytes() uint64 { return uint64(t.bytes) }
@@ -151,15 +162,17 @@ func (t *Tree) Find(key []byte) (e Entry, found bool) { return t.locate(key).ent
 
 // FindForPut is Find for a key that Put is likely to replace next, which then need not search again. It counts as a change of t.
 func (t *Tree) FindForPut(key []byte) (e Entry, found bool) {
-	t.found = t.locate(key)
+	at := t.locate(key)
+	t.seal ^= t.found.sum() ^ at.sum()
+	t.found = at
 	return t.found.entry()
 }
 
 // locate returns the position of a key, or the zero position.
 func (t *Tree) locate(key []byte) position {
-	n := t.root
+	n := t.top()
 	for !n.isLeaf() {
-		n = n.children[n.childFor(key)]
+		n = n.child(n.childFor(key))
 	}
 	if i, found := n.keys.search(key); found {
 		return position{n, i}
@@ -171,50 +184,80 @@ func (p position) entry() (e Entry, found bool) {
 	if p.leaf == nil {
 		return Entry{}, false
 	}
-	return p.leaf.entries[p.i], true
+	return p.leaf.entry(p.i), true
 }
 
-// own makes the node *at modifiable, and returns it. A node of an earlier generation may be shared with a snapshot, so own
-// replaces it with a copy (KEYTREE2). Every change calls own on its way down from the root, so the parent that holds at is
-// already modifiable.
-func (t *Tree) own(at **node) *node {
-	if old := *at; old.generation != t.generation {
-		if old.isLeaf() {
-			*at = t.newLeaf(old.keys, old.entries)
-		} else {
-			*at = &node{
-				keys:       packed{slices.Clone(old.keys.data), slices.Clone(old.keys.bounds)},
-				children:   slices.Clone(old.children),
-				generation: t.generation,
-			}
+// own returns a node that may be modified in place of n. A node of an earlier generation may be shared with a snapshot, so own
+// copies it (KEYTREE2). Every change owns the nodes on its way down from the root.
+func (t *Tree) own(n *node) (owned *node) {
+	switch {
+	case n.generation == t.generation:
+		return n
+	case n.isLeaf():
+		owned = t.newLeaf(n.keys, n.entries)
+	default:
+		owned = &node{
+			keys:       packed{slices.Clone(n.keys.data), slices.Clone(n.keys.bounds)},
+			children:   slices.Clone(n.children),
+			generation: t.generation,
 		}
-		(*at).deadline, (*at).count = old.deadline, old.count
-		t.bytes += (*at).bytes() - old.bytes()
 	}
-	return *at
+	owned.deadline, owned.count = n.deadline, n.count
+	owned.reseal()
+	t.bytes += owned.bytes() - n.bytes()
+	return owned
+}
+
+// ownRoot begins a change: it makes the root modifiable, and returns it. The change must end with reseal.
+func (t *Tree) ownRoot() *node {
+	t.root = t.own(t.top())
+	return t.root
+}
+
+// ownChild makes child i of a modifiable node modifiable, and returns it.
+func (t *Tree) ownChild(parent *node, i int) *node {
+	child := parent.child(i)
+	if child.generation != t.generation {
+		child = t.own(child)
+		parent.setChild(i, child)
+	}
+	return child
 }
 
 // Put sets the entry of a key, and returns the one that it replaces.
 func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
-	// Shortcut: if FindForPut has just located this key, replace its entry without another search. The ancestors of a leaf of this
-	// generation need no copies (KEYTREE2), and with the same deadline they need no update.
-	n, i := t.found.leaf, t.found.i
-	modifiable := n != nil && n.generation == t.generation
-	if modifiable && n.entries[i].Deadline() == e.Deadline() && n.keys.equal(i, key) {
-		old = n.entries[i]
-		n.entries[i] = e
+	if old, ok := t.replaceFound(key, e); ok {
 		return old, true
 	}
 
-	t.found = position{}
-	old, replaced, at := t.put(t.own(&t.root), key, e)
-	if t.root.keys.len() >= t.fanout { // the root is full, so the tree grows by a level
-		t.root = &node{children: []*node{t.root}, generation: t.generation, deadline: t.root.deadline, count: t.len}
-		t.root.keys.insert(0, nil) // the range of the first child begins at the empty key
+	old, replaced, at := t.put(t.ownRoot(), key, e)
+	if full := t.root; full.keys.len() >= t.fanout { // the tree grows by a level
+		t.root = &node{children: []*node{full}, generation: t.generation, deadline: full.deadline, count: t.len}
+		t.root.keys.insert(0, nil, full.tag()) // the range of the first child begins at the empty key
 		t.bytes += t.root.bytes()
 		t.split(t.root, 0, at)
 	}
+	t.found = position{}
+	t.reseal()
 	return old, replaced
+}
+
+// replaceFound is a shortcut: if FindForPut has just located the key, it replaces its entry without another search. The ancestors
+// of a leaf of this generation need no copies (KEYTREE2), and with the same deadline they need no update.
+func (t *Tree) replaceFound(key []byte, e Entry) (old Entry, ok bool) {
+	t.check()
+	n, i := t.found.leaf, t.found.i
+	if n == nil {
+		return Entry{}, false
+	}
+
+	n.check()
+	old = n.entry(i)
+	if n.generation != t.generation || old.Deadline() != e.Deadline() || !n.keys.equal(i, key) {
+		return Entry{}, false
+	}
+	n.setEntry(i, e)
+	return old, true
 }
 
 // put sets a key below n, which must be modifiable. It splits a child that has become full, but leaves splitting n to the
@@ -222,24 +265,25 @@ func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
 func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at int) {
 	if !n.isLeaf() {
 		at = n.childFor(key)
-		child := t.own(&n.children[at])
+		child := t.ownChild(n, at)
 		var atInChild int
 		old, replaced, atInChild = t.put(child, key, e)
 		if child.keys.len() >= t.fanout {
 			t.split(n, at, atInChild)
 		}
 		if !replaced {
-			n.count++
+			n.addCount(1)
 		}
 	} else {
 		at, replaced = n.keys.search(key)
 		if replaced {
-			old = n.entries[at]
-			n.entries[at] = e
+			old = n.entry(at)
+			n.setEntry(at, e)
 		} else {
 			t.bytes -= n.bytes()
-			n.keys.insert(at, key)
+			n.keys.insert(at, key, e.tag())
 			n.entries = insert(n.entries, at, e)
+			n.reseal()
 			t.bytes += n.bytes()
 			t.len++
 		}
@@ -252,7 +296,7 @@ func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at i
 // split divides child i of a node, normally in half. inserted is the position in that child that was just changed. If the child
 // is a leaf whose last key has just been inserted, the keys probably arrive in order, so the left leaf keeps as many as it may.
 func (t *Tree) split(parent *node, i, inserted int) {
-	full := parent.children[i]
+	full := parent.child(i)
 	count := full.keys.len()
 	at := count / 2
 	if full.isLeaf() && inserted == count-1 {
@@ -262,16 +306,18 @@ func (t *Tree) split(parent *node, i, inserted int) {
 	left, right := t.part(full, 0, at), t.part(full, at, count)
 	t.bytes -= parent.bytes() + full.bytes()
 	var buffer [message.MaxKey]byte
-	parent.keys.insert(i+1, right.keys.appendKey(buffer[:0], 0))
-	parent.children[i] = left
+	parent.keys.insert(i+1, right.keys.appendKey(buffer[:0], 0), right.tag())
+	parent.setChild(i, left)
 	parent.children = insert(parent.children, i+1, right)
+	parent.reseal()
 	t.bytes += parent.bytes()
 }
 
 // Delete removes a key, and returns its entry.
 func (t *Tree) Delete(key []byte) (old Entry, found bool) {
-	old, found = t.delete(t.own(&t.root), key)
+	old, found = t.delete(t.ownRoot(), key)
 	t.collapseRoot()
+	t.reseal()
 	return old, found
 }
 
@@ -279,24 +325,24 @@ func (t *Tree) Delete(key []byte) (old Entry, found bool) {
 func (t *Tree) collapseRoot() {
 	if len(t.root.children) == 1 {
 		t.bytes -= t.root.bytes()
-		t.root = t.root.children[0]
+		t.root = t.root.child(0)
 	}
 }
 
 func (t *Tree) delete(n *node, key []byte) (old Entry, found bool) {
 	if !n.isLeaf() {
 		i := n.childFor(key)
-		child := t.own(&n.children[i])
+		child := t.ownChild(n, i)
 		old, found = t.delete(child, key)
 		if found {
 			t.mergeIfSparse(n, i)
-			n.count--
+			n.addCount(-1)
 		}
 	} else {
 		var i int
 		i, found = n.keys.search(key)
 		if found {
-			old = n.entries[i]
+			old = n.entry(i)
 			t.removeEntries(n, i, i+1)
 		}
 	}
@@ -310,6 +356,7 @@ func (t *Tree) removeEntries(n *node, from, to int) {
 	t.bytes -= n.bytes()
 	n.keys.remove(from, to)
 	n.entries = slices.Delete(n.entries, from, to)
+	n.reseal()
 	t.bytes += n.bytes()
 	t.len -= to - from
 	t.found = position{}
@@ -318,14 +365,14 @@ func (t *Tree) removeEntries(n *node, from, to int) {
 // mergeIfSparse merges child i, which has lost keys, with a neighbor: if the two fit into mergeKeys, or if the child has fewer
 // than minKeys. It merges this eagerly because a leaf takes the same memory however few keys it has.
 func (t *Tree) mergeIfSparse(parent *node, i int) {
-	n := parent.children[i].keys.len()
-	fitsLeft := i > 0 && n+parent.children[i-1].keys.len() <= t.mergeKeys()
+	n := parent.child(i).keys.len()
+	fitsLeft := i > 0 && n+parent.child(i-1).keys.len() <= t.mergeKeys()
 	if fitsLeft {
 		t.merge(parent, i-1)
 		return
 	}
 
-	fitsRight := i+1 < len(parent.children) && n+parent.children[i+1].keys.len() <= t.mergeKeys()
+	fitsRight := i+1 < len(parent.children) && n+parent.child(i+1).keys.len() <= t.mergeKeys()
 	if n < t.minKeys() || fitsRight {
 		t.merge(parent, min(i, len(parent.children)-2)) // the last child can only merge to the left
 	}
@@ -336,7 +383,7 @@ func (t *Tree) mergeIfSparse(parent *node, i int) {
 // Even an empty leaf is merged rather than dropped. Its neighbor takes over its range, and must get the current generation, or
 // Tree.unchanged would miss the deletions in that range (KEYTREE2).
 func (t *Tree) merge(parent *node, i int) {
-	left, right := t.own(&parent.children[i]), parent.children[i+1]
+	left, right := t.ownChild(parent, i), parent.child(i+1)
 	t.bytes -= parent.bytes() + left.bytes() + right.bytes()
 
 	left.keys.assign(join(&left.keys, &right.keys))
@@ -344,9 +391,11 @@ func (t *Tree) merge(parent *node, i int) {
 	left.children = append(left.children, right.children...)
 	left.deadline = earlier(left.deadline, right.deadline)
 	left.count = left.count + right.count // 0 in leaves
+	left.reseal()
 
 	parent.keys.remove(i+1, i+2)
 	parent.children = slices.Delete(parent.children, i+1, i+2)
+	parent.reseal()
 	t.bytes += parent.bytes() + left.bytes()
 
 	if left.keys.len() >= t.fanout {
@@ -359,14 +408,14 @@ func (t *Tree) merge(parent *node, i int) {
 func (t *Tree) Range(from, before []byte, f func(key []byte, e Entry) bool) {
 	if bytes.Compare(from, before) < 0 {
 		w := walker{f: f}
-		w.walk(t.root, from, before)
+		w.walk(t.top(), from, before)
 	}
 }
 
 // All is Range over all keys. It is an iterator.
 func (t *Tree) All(f func(key []byte, e Entry) bool) {
 	w := walker{f: f}
-	w.walk(t.root, nil, nil)
+	w.walk(t.top(), nil, nil)
 }
 
 // walker is one traversal, which calls f for each key. A node stores its keys in two parts, so walk assembles each in key.
@@ -381,10 +430,10 @@ func (w *walker) walk(n *node, from, before []byte) bool {
 	for i := first; i < end; i++ {
 		if n.isLeaf() {
 			w.key = n.keys.appendKey(w.key[:0], i)
-			if !w.f(w.key, n.entries[i]) {
+			if !w.f(w.key, n.entry(i)) {
 				return false
 			}
-		} else if !w.walk(n.children[i], only(i == first, from), only(i == end-1, before)) {
+		} else if !w.walk(n.child(i), only(i == first, from), only(i == end-1, before)) {
 			return false
 		}
 	}
@@ -419,7 +468,7 @@ func only(applies bool, bound []byte) []byte {
 // overlaps the range has changed in a later generation.
 func (t *Tree) unchanged(since version, from, before []byte) bool {
 	isAncestor := since.origin == t.origin && since.generation <= t.generation // since is an earlier state of this same tree
-	return isAncestor && t.root.unchanged(since.generation, from, before)
+	return isAncestor && t.top().unchanged(since.generation, from, before)
 }
 
 func (n *node) unchanged(since uint64, from, before []byte) bool {
@@ -427,8 +476,8 @@ func (n *node) unchanged(since uint64, from, before []byte) bool {
 		return n.generation <= since
 	}
 	first, end := n.span(from, before)
-	for _, child := range n.children[first:max(first, end)] { // end is less than first if the range is reversed
-		if !child.unchanged(since, from, before) {
+	for i := first; i < end; i++ {
+		if !n.child(i).unchanged(since, from, before) {
 			return false
 		}
 	}
@@ -438,7 +487,9 @@ func (n *node) unchanged(since uint64, from, before []byte) bool {
 // Renumber gives the keys in [from, before) consecutive versions in their order, starting after last. It returns the last one. A
 // nil bound is no bound.
 func (t *Tree) Renumber(from, before []byte, last uint64) uint64 {
-	return t.renumber(t.own(&t.root), from, before, last)
+	last = t.renumber(t.ownRoot(), from, before, last)
+	t.reseal()
+	return last
 }
 
 func (t *Tree) renumber(n *node, from, before []byte, last uint64) uint64 {
@@ -446,9 +497,11 @@ func (t *Tree) renumber(n *node, from, before []byte, last uint64) uint64 {
 	for i := first; i < end; i++ {
 		if n.isLeaf() {
 			last++
-			n.entries[i].Version = last
+			e := n.entry(i)
+			e.Version = last
+			n.setEntry(i, e)
 		} else {
-			last = t.renumber(t.own(&n.children[i]), only(i == first, from), only(i == end-1, before), last)
+			last = t.renumber(t.ownChild(n, i), only(i == first, from), only(i == end-1, before), last)
 		}
 	}
 	return last

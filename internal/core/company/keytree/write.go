@@ -33,6 +33,7 @@ const (
 type Written struct {
 	version version // the state of the tree that was written
 	root    *chunk
+	seal    uint64 // checks the other fields
 }
 
 // chunk describes a chunk that has been written. It covers the keys from the previous chunk's bound up to its own.
@@ -41,14 +42,19 @@ type chunk struct {
 	before   []byte // its bound, which is excluded: its last key, followed by a zero byte
 	level    int    // 0 for a leaf
 	children []*chunk
-	complete bool // it ends because the rules say so, and not because the keys ran out
+	complete bool   // it ends because the rules say so, and not because the keys ran out
+	seal     uint64 // checks the other fields
 }
 
 // Write stores the keys of a snapshot as chunks, and returns their root. The tree must not be empty. If last describes an earlier
 // snapshot of the same tree, the work depends on what has changed since. Write then updates last.
 func (t *Tree) Write(sink image.Sink, last *Written) (image.Name, error) {
-	if t.len == 0 {
+	if t.Len() == 0 {
 		return image.Name{}, message.Errorf(message.Internal, "keytree: cannot write an empty tree")
+	}
+
+	if last.seal != last.sum() {
+		failWritten()
 	}
 
 	// Go through the range of the previous tree, reusing its chunks where possible, and then add the keys that follow its last one.
@@ -64,7 +70,8 @@ func (t *Tree) Write(sink image.Sink, last *Written) (image.Name, error) {
 	if b.err != nil {
 		return image.Name{}, b.err
 	}
-	*last = Written{t.version, root}
+	*last = Written{version: t.version, root: root}
+	last.seal = last.sum()
 	return root.name, nil
 }
 
@@ -87,6 +94,9 @@ func (b *builder) update(old *chunk, from []byte) {
 		return
 	}
 
+	if old.seal != old.sum() {
+		failWritten()
+	}
 	reusable := old.complete && b.atBoundary(old.level) && b.tree.unchanged(b.since, from, old.before)
 	if reusable {
 		var stored bool
@@ -129,7 +139,7 @@ func (b *builder) addRows(from, before []byte) {
 		}
 		return b.err == nil
 	}}
-	w.walk(b.tree.root, from, before)
+	w.walk(b.tree.top(), from, before)
 }
 
 // endLeaf writes the open leaf. complete is false if it ends only because the keys ran out, so that it must not be reused.
@@ -140,6 +150,7 @@ func (b *builder) endLeaf(complete bool) {
 		complete: complete,
 	}
 	b.rows = b.rows[:0]
+	c.seal = c.sum()
 	b.add(c)
 }
 
@@ -169,13 +180,15 @@ func (b *builder) endList(level int, complete bool) {
 		list.Names[i] = c.name
 	}
 
-	b.add(&chunk{
+	c := &chunk{
 		name:     b.put(list.Piece()),
 		before:   children[len(children)-1].before,
 		level:    level + 1,
 		children: children,
 		complete: complete,
-	})
+	}
+	c.seal = c.sum()
+	b.add(c)
 }
 
 func (b *builder) put(p image.Piece) image.Name {

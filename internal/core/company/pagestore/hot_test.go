@@ -25,7 +25,7 @@ func hot(tb testing.TB) []allocs.Operation {
 		{Name: "write 16 bytes", MaxAllocs: 0, Do: func() { write(next()+64, small) }},
 		{Name: "write a page", MaxAllocs: 0, Do: func() { write(next(), whole) }},
 		{Name: "read 16 bytes", MaxAllocs: 0, Do: func() { s.ReadAt(next()+64, small) }},
-		{Name: "write 16 bytes after a snapshot", MaxAllocs: 3, Do: func() {
+		{Name: "write 16 bytes after a snapshot", MaxAllocs: 4, Do: func() { // top, a chunk, a group and a page
 			s.Snapshot()
 			write(next()+64, []byte("sixteen bytes..."))
 		}},

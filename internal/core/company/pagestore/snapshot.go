@@ -16,14 +16,17 @@ type Snapshot struct {
 
 // Snapshot returns a snapshot of the current contents. It modifies the store's metadata, so it must not run concurrently with
 // reads of the store.
-func (s *Store) Snapshot() *Snapshot {
+func (s *Store) Snapshot() *Snapshot { return new(s.endGeneration()) }
+
+// endGeneration starts a new generation, in which all that exists counts as shared. It returns the snapshot that shares it.
+func (s *Store) endGeneration() Snapshot {
 	s.check()
-	s.gen++ // in the new generation, all that exists counts as shared
+	s.gen++
 	s.seal = s.sum()
 	if s.id == nil {
 		s.id = new(byte)
 	}
-	return &Snapshot{s.tree, s.id, s.tracker.addSnapshot(s.gen)}
+	return Snapshot{s.tree, s.id, s.tracker.addSnapshot(s.gen)}
 }
 
 // End releases the snapshot, which must not be read afterward, and returns the pages that are no longer needed to the arena. If
