@@ -32,6 +32,9 @@ const (
 	Reloaded  RepairStage = "reloaded"  // that has repaired it
 	Replacing RepairStage = "replacing" // its files are damaged too, so a new replica is copying the other owners' data
 	Replaced  RepairStage = "replaced"  // that has repaired it
+	// Unrepaired says that its own files cannot repair the replica, and that it cannot be replaced now, usually because the other
+	// owners are no majority. The node keeps trying, and deletes nothing.
+	Unrepaired RepairStage = "unrepaired"
 	// Disputed says that the owners differ, and that no majority agrees. The company refuses requests, and nothing is deleted.
 	Disputed RepairStage = "disputed"
 )

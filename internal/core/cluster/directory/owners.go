@@ -83,7 +83,7 @@ func beingReplaced(c *message.Company, replica uint64) bool {
 // the plan, so a duplicate has no effect.
 //
 // A move replaces the replica From with a new one on Node. If From is 0, it only adds a replica. If Node is NoNode, it only
-// removes one.
+// removes one. If Node is the node of From, it renews that replica, which is damaged: the new one starts empty.
 func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	var m message.Move
 	if err := json.Unmarshal(data, &m); err != nil {
@@ -123,12 +123,15 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	if from != nil && from.Joining {
 		return refuse(message.Busy, "replica %d is joining company %s and may already be a voter; remove it before adding a replacement", from.Replica, c.ID) // DIRECTORY9
 	}
+	renews := from != nil && from.Node == m.Node && rulesFor(d).renewal
 	switch n := d.Node(m.Node); {
 	case n == nil:
 		return noNode(d, m.Node)
 	case n.Gone || n.Leaving:
 		return refuse(message.InvalidArgument, "node %s is leaving and cannot own company %s", n.ID, c.ID)
-	case slices.Contains(c.OwnerNodes(), n.ID):
+	case renews && len(c.Owners) < 2:
+		return refuse(message.InvalidArgument, "replica %[2]d is the only owner of company %[1]s and cannot be renewed", c.ID, from.Replica) // REFUSAL5
+	case !renews && slices.Contains(c.OwnerNodes(), n.ID):
 		return refuse(message.InvalidArgument, "node %s owns company %s already", n.ID, c.ID) // DIRECTORY4
 	case from == nil && len(c.Owners) >= message.MaxReplicas:
 		return refuse(message.InvalidArgument, "company %s has %d owners, as many as it can have", c.ID, len(c.Owners))

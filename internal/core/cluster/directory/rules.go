@@ -105,6 +105,8 @@ type rules struct {
 	assumeNameIndex bool
 	// liveRestores: RESTORE sets Company.Locks and Directory.RegisterFloor. Before, both stayed empty.
 	liveRestores bool
+	// renewal: a MOVE of a voter to its own node replaces it with a new replica there. Before, that was refused.
+	renewal bool
 }
 
 var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
@@ -150,6 +152,7 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			assumeSlotMaps:  format >= 10,
 			assumeNameIndex: format >= 10,
 			liveRestores:    format >= 10,
+			renewal: format >= 10,
 		}
 	}
 	return all

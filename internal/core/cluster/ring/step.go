@@ -51,6 +51,7 @@ type Members struct {
 //
 //	replace a live replica           join, catch up, promote, remove, record
 //	replace a dead one or lost disk  join, catch up, remove, promote, record
+//	renew a damaged replica          remove, join, catch up, promote, record
 //	remove without a replacement     remove, forget
 //	cancel a join                    remove, forget; or record, if the old replica is already removed
 //
@@ -135,6 +136,8 @@ func (p *stepper) step(o message.Owner) Step {
 	switch {
 	case votes && remains:
 		return p.remove(old)
+	case remains && Renewing(p.c, old): // the new replica cannot start until its node has deleted the old one
+		return p.remove(old)
 	case votes:
 		return Step{Record, o.Replica, o.Node}
 	case !joined:
@@ -145,6 +148,14 @@ func (p *stepper) step(o message.Owner) Step {
 		return p.remove(old)
 	}
 	return Step{Promote, o.Replica, o.Node}
+}
+
+// Renewing reports whether a new replica is joining in place of the given one, on the same node.
+func Renewing(c *message.Company, replica uint64) bool {
+	old := c.Owner(replica)
+	return old != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool {
+		return o.Joining && o.Instead == replica && o.Node == old.Node
+	})
 }
 
 // stayingStep returns the next step for an owner that is neither joining nor leaving. It needs one only if its replacement was
