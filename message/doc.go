@@ -303,6 +303,15 @@
 // requests the hashes of the pages of part k. Index must then be that of an earlier reply, whose hashes the owner retains until
 // the next one.
 //
+// From format 10 on, the owners also compare themselves, by fingerprints of 64 bits that are never 0. FINGERPRINT with size 0
+// asks replica value of company for its fingerprint at entry index. Token is the sender's own, or 0 if that is not ready. The
+// reply has the fingerprint in token, or 0 if the sender should ask again, and the replica's applied index in index. Its size
+// is 1 if the replica has reloaded its files since it last agreed. Its length is 1 if the replica has loaded a Raft snapshot
+// from node value since then. A replica that has passed the entry without taking a fingerprint replies Stale.
+//
+// FINGERPRINT with size 1 asks the leader to log a COMPARE, unless its log has one after entry index. That entry changes
+// nothing, and every owner takes a fingerprint after it.
+//
 // # 8. Codes
 //
 // A Code is a number whose meaning never changes. docs/reference/errors.md says for each code what it means, whether anything was
@@ -624,7 +633,7 @@
 //
 //	1 OK, 2 ALIVE, 12 REVOKE, 29 TERM, 38 BOOT, 39 REPLACE, 40 RETIRE, 46 REGDIGEST, 48 REGDONE, 49 GOSSIP, 51 JOBRUN,
 //	62 EXPIRE, 65 CAPACITY, 66 ADMIT, 67 DISMISS, 68 GONE, 69 MOVE, 70 FOUND, 74 MEMBER, 75 RUN, 76 CLAIM, 77 SETTLE, 95 APPLIED, 111 PAGEOUT,
-//	123 TAG, 135 RESOURCES, 138 WIDEN, 139 NEEDS, 142 REGLAYOUT, 143 REGUSE
+//	123 TAG, 135 RESOURCES, 138 WIDEN, 139 NEEDS, 142 REGLAYOUT, 143 REGUSE, 146 COMPARE, 147 FINGERPRINT
 //
 // In BOOT and ADMIT, value is the newest format that the sender's program supports. A program that supports at most format 5
 // sends 0. The request is refused if the program does not support the cluster's format.

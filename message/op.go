@@ -209,6 +209,9 @@ const (
 
 	SPARSE // find, read or write bytes of a sparse mapping, at its home; Value is the step: section 21
 
+	COMPARE     // a log entry that changes nothing; every owner takes the fingerprint of its state after it: section 7
+	FINGERPRINT // return the fingerprint that a replica of Company had at entry Index, or have its leader log a COMPARE
+
 	opEnd
 )
 
@@ -376,6 +379,10 @@ var specs = [math.MaxUint8 + 1]Spec{
 	MEMBER:  unlogged("MEMBER", ToNode, FromNodes, Admin, sendOnce, allowLate),
 	PEER:    unlogged("PEER", ToNode, FromJoinersOrNodes, Admin, repeatable, allowLate),
 	APPLIED: unlogged("APPLIED", ToNode, FromNodes, Admin, sendOnce, allowLate),
+
+	// The comparison of owners.
+	COMPARE:     logged("COMPARE", ToOwnLog, FromNobody, Admin, "compare the owners", noReceipt, noDoubt, CompareFormat),
+	FINGERPRINT: unlogged("FINGERPRINT", ToNode, FromNodes, Admin, sendOnce, allowLate),
 
 	// Membership and placement. Anyone may ask for a change; only nodes plan one or report its progress.
 	REPLICAS:  logged("REPLICAS", ToDirectory, FromAnyone, Admin, "set the replicas", noReceipt, noDoubt, anyFormat),

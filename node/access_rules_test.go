@@ -37,11 +37,11 @@ var operationsOf = map[rank]string{
 	joiner:   `ADMIT PEER RENEW`,
 	launcher: `RETIRE DISMISS GONE NEEDS`,
 	member: `TAG RUN CLAIM SETTLE REVOKE REGDONE REGLAYOUT REGUSE REGDIGEST JOBRUN GOSSIP MEMBER APPLIED BOOT RESOURCES WIDEN MOVE
-		REPLACE FOUND CAPACITY`,
+		REPLACE FOUND CAPACITY FINGERPRINT`,
 }
 
 // notRequests are replies, and entries that only a leader appends to its own log. No caller may have them served.
-var notRequests = strings.Fields(`OK ALIVE LEADER_OK LEADER_AGAIN TERM EXPIRE REAP PAGEOUT COMPACT`)
+var notRequests = strings.Fields(`OK ALIVE LEADER_OK LEADER_AGAIN TERM EXPIRE REAP PAGEOUT COMPACT COMPARE`)
 
 // classifiedMessage is a request for the message port, with the lowest rank that may send it.
 type classifiedMessage struct {

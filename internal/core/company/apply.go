@@ -88,6 +88,7 @@ type Applied struct {
 	Term          uint64            // the term of a new leader, if the entry records one
 	Leader        message.NodeID    // that leader's node
 	FreezeChanged bool              // a freeze began or ended
+	Compare       bool              // the entry has a COMPARE: the owners compare their states after it
 	Mapped        bool              // a mapping began, changed or ended
 	Cuts          []Moment          // the company's states that the entry captured for a heap snapshot (freeze.go)
 	Leaves        []ReceiptLeaf     // leaves appended to the receipt tree, in order
@@ -134,6 +135,7 @@ var operations = [math.MaxUint8 + 1]operation{
 	message.DROP:           {check: Config.checkTxnStep, apply: (*Company).drop},
 	message.FINISH:         {check: Config.checkTxnStep, apply: (*Company).finish},
 	message.TERM:           {check: Config.unchecked, apply: (*Company).term},
+	message.COMPARE:        {check: Config.unchecked, apply: (*Company).compare},
 	message.LEASE:          {check: Config.checkLease, apply: (*Company).grant},
 	message.RELEASE:        {check: Config.checkRelease, apply: (*Company).release},
 	message.EXPIRE:         {check: Config.checkExpire, apply: (*Company).expire},

@@ -55,6 +55,8 @@ func (c *Company) checkFreeze(m *message.Message) *Result {
 	switch m.Op {
 	case message.SNAP, message.TERM, message.RELEASE, message.EXPIRE: // the freeze itself, a new leader, and the end of a lease
 		return nil
+	case message.COMPARE:
+		return nil
 	case message.MAP: // Value is the step
 		// A node joins a mapping, times out, or returns pages. None of these writes bytes, or lets a program write.
 		if m.Value == message.MapJoin || m.Value == message.MapExpire || m.Value == message.MapReturn {

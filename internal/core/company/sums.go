@@ -7,6 +7,8 @@ import (
 	"io"
 	"iter"
 
+	"github.com/cespare/xxhash/v2"
+
 	"dmalloc/message"
 )
 
@@ -130,4 +132,30 @@ func (t *SumTree) Sums(id message.CompanyID, level uint64) message.Sums {
 		}
 	}
 	return out
+}
+
+// Fingerprint returns a hash of the state that Tree covers, for the comparisons that the owners make by themselves. It is much
+// cheaper than Tree, because it takes the pages' stored checksums for their bytes. It may run concurrently with Apply.
+func (s *Snapshot) Fingerprint(meter Meter) (uint64, error) {
+	h := xxhash.New()
+	_, err := writeFrames(meteredHash{h, meter}, func(w *writer) {
+		s.replicated().writeState(w)
+		for off, sums := range s.pages.Sums() {
+			w.scratch = binary.LittleEndian.AppendUint64(w.scratch[:0], off)
+			for _, sum := range sums {
+				w.scratch = binary.LittleEndian.AppendUint32(w.scratch, sum)
+			}
+			w.bytes(w.scratch)
+			if w.err != nil {
+				return
+			}
+		}
+	})
+	return h.Sum64(), err
+}
+
+// compare applies COMPARE, which only marks a place in the log.
+func (*Company) compare(e *entry, _ *message.Message) Result {
+	e.Compare = true
+	return Result{}
 }

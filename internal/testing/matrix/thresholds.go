@@ -29,6 +29,8 @@ func DrawThresholds(dice *rand.Rand) testcluster.Option {
 		DragonboatTickMS:    draw(700, 5000),
 		JournalBytes:        draw(16<<10, 256<<10),
 
+		CompareMS: draw(1, 2000),
+
 		TreeFanout:      draw(4, 12),
 		ReplyRows:       draw(2, 8),
 		PageKeys:        draw(2, 12),

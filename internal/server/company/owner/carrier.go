@@ -153,6 +153,7 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 	}
 	if chunk.IsLastChunk() { // for a hold, the complete snapshot counts as one message
 		defer t.scheduler.h.noteArrivals(from, []pb.Message{{ShardID: chunk.ShardID}})
+		t.scheduler.h.noteCopy(from, chunk)
 	}
 	return t.chunks(*chunk)
 }

@@ -44,9 +44,12 @@ func (s *checksums) applied(index uint64, state Machine) {
 	if w == nil || index < w.from {
 		return
 	}
-	if s.want.CompareAndSwap(w, nil) { // otherwise the request has just timed out
-		w.result <- stateAt{index, state.Snapshot()}
+	snapshot := state.Snapshot()        // first, because it may meet damage, and a request that is taken must get a result
+	if !s.want.CompareAndSwap(w, nil) { // the request has just timed out
+		releaseSnapshot(snapshot)
+		return
 	}
+	w.result <- stateAt{index, snapshot}
 }
 
 // Checksums returns checksums of the state. They form a tree, which the caller reads in several calls.
@@ -80,11 +83,23 @@ func (r *Replica) Checksums(
 		return k.last.Sums(r.ID, level), nil
 	}
 
-	at := r.machine.stateAfter(ctx, from, timeout)
+	at, err := r.machine.stateAfter(ctx, from, timeout)
+	if err != nil {
+		return message.Sums{}, err
+	}
 	defer releaseSnapshot(at.state)
 	k.hashed.Store(0)
 	captured.Store(at.index)
 
+	var root message.Sums
+	if withdrawn := r.machine.guard(message.FoundByRead, func() { root, err = k.compute(ctx, r.ID, at) }); withdrawn != nil {
+		return message.Sums{}, withdrawn
+	}
+	return root, err
+}
+
+// compute hashes a state, retains its tree, and returns the root. k.mu is held.
+func (k *checksums) compute(ctx context.Context, id message.CompanyID, at stateAt) (message.Sums, error) {
 	switch s := at.state.(type) {
 	case *company.Snapshot:
 		countHashed := func(n int) error {
@@ -96,45 +111,48 @@ func (r *Replica) Checksums(
 		if err != nil {
 			return message.Sums{}, err
 		}
-		return k.last.Sums(r.ID, message.VerifyRoot), nil
+		return k.last.Sums(id, message.VerifyRoot), nil
 	case interface{ Checksum() [sha256.Size]byte }: // the directory: small, and without pages
 		sum := s.Checksum()
 		text := hex.EncodeToString(sum[:])
-		return message.Sums{Company: r.ID, Index: at.index, Root: text, State: text}, nil
+		return message.Sums{Company: id, Index: at.index, Root: text, State: text}, nil
 	}
-	return message.Sums{}, message.Errorf(message.Internal, "the state of company %s has no checksums", r.ID)
+	return message.Sums{}, message.Errorf(message.Internal, "the state of company %s has no checksums", id)
 }
 
 // Hashed returns how many bytes the running call of Checksums has read.
 func (r *Replica) Hashed() uint64 { return r.machine.checksums.hashed.Load() }
 
 // stateAfter returns a snapshot once the applied index is at least from. After timeout, or when ctx ends, it returns the current
-// state.
-func (c *machine) stateAfter(ctx context.Context, from uint64, timeout time.Duration) stateAt {
+// state. It fails if the replica is being repaired.
+func (c *machine) stateAfter(ctx context.Context, from uint64, timeout time.Duration) (at stateAt, err error) {
 	w := &stateRequest{from, make(chan stateAt, 1)}
-	c.mu.Lock()
-	if c.state.Index() >= from {
-		defer c.mu.Unlock()
-		return stateAt{c.state.Index(), c.state.Snapshot()}
+	capture := func(state Machine) { at = stateAt{state.Index(), state.Snapshot()} }
+	err = c.alter(message.FoundByRead, func(state Machine) {
+		if state.Index() >= from {
+			capture(state)
+			return
+		}
+		// From now on, checksums.applied looks at each entry, and sends the state to w.result when the index is reached.
+		c.checksums.want.Store(w)
+	})
+	if err != nil || at.state != nil {
+		return at, err
 	}
-	// From now on, checksums.applied looks at each entry, and sends the state to w.result when the index is reached.
-	c.checksums.want.Store(w)
-	c.mu.Unlock()
 
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case s := <-w.result:
-		return s
+		return s, nil
 	case <-timer.C:
 	case <-ctx.Done():
 	}
 
-	// Withdraw the request, and use the current state instead.
+	// Cancel the request, and use the current state instead.
 	if !c.checksums.want.CompareAndSwap(w, nil) {
-		return <-w.result // the entry has just been applied
+		return <-w.result, nil // the entry has just been applied
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return stateAt{c.state.Index(), c.state.Snapshot()}
+	err = c.alter(message.FoundByRead, capture)
+	return at, err
 }

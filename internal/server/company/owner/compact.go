@@ -186,7 +186,7 @@ func (h *Host) snapshot(r *Replica) {
 	applied := c.applied.Load()
 	lag, postpone := r.neededByFollowers(applied)
 	kept = max(kept, lag)
-	if postpone {
+	if postpone || (c.gate != nil && c.gate.InDoubt(r.ID)) {
 		c.lagging.postponed.Store(new(time.Now())) // compactIfDue then makes no new request for a moment
 	} else {
 		// Dragonboat has two ways to say where the log is cut. CompactionOverhead keeps that many entries before the snapshot's

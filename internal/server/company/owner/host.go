@@ -99,6 +99,8 @@ type Config struct {
 	// BeforeCompact, if not nil, is called before a snapshot allows a company's log to be compacted. It must make durable whatever other
 	// components have derived from the entries. If it fails, the log is kept.
 	BeforeCompact func(message.CompanyID) error
+	// SnapshotGate, if not nil, can refuse a Raft snapshot because the other owners have not confirmed the state.
+	SnapshotGate SnapshotGate
 	// Failed is called when the disk fails, an entry cannot be applied or a log has diverged. The process must then exit. Failed
 	// must not block. If it is nil, Dragonboat panics.
 	Failed func(error)
@@ -481,6 +483,7 @@ func (h *Host) newMachine(assignment Assignment, state Machine) *machine {
 		origin:        h.origin,
 		observer:      h.cfg.Observer,
 		beforeCompact: h.cfg.BeforeCompact,
+		gate:          h.cfg.SnapshotGate,
 		awaitDisk:     h.cfg.AwaitDisk,
 		halt:          h.disk.halt,
 		tracer:        &h.tracer,

@@ -112,6 +112,7 @@ type machine struct {
 	generation      uint64
 	observer        Observer
 	beforeCompact   func(message.CompanyID) error // Config.BeforeCompact; may be nil
+	gate            SnapshotGate                  // Config.SnapshotGate; may be nil
 	awaitDisk       func()                        // the test hook Config.AwaitDisk; may be nil
 	enqueueSnapshot func()                        // passes a snapshot request to the Host; must not block
 	halt            func(error)                   // ends the node; may be nil
@@ -352,6 +353,7 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 	if s == nil {
 		return sm.ErrSnapshotStopped
 	}
+	captured := time.Now()
 
 	// The snapshot counts as active only from here on, because Dragonboat may prepare one and never save it.
 	c.mu.Lock()
@@ -384,13 +386,16 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 		Stopped: sm.ErrSnapshotStopped,
 	}
 	err := c.writeSnapshot(s.(io.WriterTo), counted)
-	if c.withdrawn() { // whoever has found the damage, it may be in the snapshot
+	unconfirmed := err == nil && c.gate != nil && !c.gate.ConfirmSnapshot(c.id, captured, done)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if unconfirmed || c.withdrawn() { // whoever has found the damage, it may be in the snapshot
+		c.log.abandon()
 		return sm.ErrSnapshotStopped
 	}
 	if err == nil {
-		c.mu.Lock()
 		c.log.complete(counted.Bytes) // records the snapshot's actual size
-		c.mu.Unlock()
 	}
 	return err
 }

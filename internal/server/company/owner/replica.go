@@ -81,8 +81,9 @@ type Replica struct {
 	notices         commitNotices // deferred messages that only announce a commit index
 
 	// What the replica knows of Raft's state:
-	committed lastCommitted // for detecting a leader whose log contradicts this one
-	observed  observedState // for status reports and the election history
+	committed lastCommitted        // for detecting a leader whose log contradicts this one
+	observed  observedState        // for status reports and the election history
+	copied    atomic.Pointer[Copy] // the last snapshot that another owner has sent, or nil
 	// logReader is set by Start, because GetLogReader takes a lock that Raft's workers must not wait for.
 	logReader atomic.Pointer[dragonboat.ReadonlyLogReader]
 

@@ -62,6 +62,8 @@ type retention struct {
 	stored    uint64 // its actual size
 	uncounted uint64 // by how much stored exceeded estimated; size adds that to later estimates
 
+	before *retention // the statistics from before the last snapshot began, for abandon
+
 	// Tests set these, to get snapshots that are not worth their cost.
 	maxEntries uint64 // a snapshot is due after this many entries, unless it is 0
 	whenIdle   bool   // a snapshot is due whenever the replica is idle
@@ -148,11 +150,23 @@ func (r *retention) due(estimate uint64, gap time.Duration) bool {
 
 // begin records the start of a snapshot.
 func (r *retention) begin(estimate uint64, now time.Time) {
+	before := *r
+	before.before = nil
+	r.before = &before
+
 	r.previous = min(r.bytes, tanFileSize) // the log is deleted in whole files, so up to one file stays
 	r.estimated = estimate
 	r.bytes = 0
 	r.entries = 0
 	r.began = now
+}
+
+// abandon undoes begin for a snapshot that does not count, so that the log stays due for another.
+func (r *retention) abandon() {
+	r.bytes += r.before.bytes
+	r.entries += r.before.entries
+	r.previous = r.before.previous
+	r.estimated = r.before.estimated
 }
 
 // complete records the actual size of the snapshot. Estimates leave out parts of the state, such as the directory's contents.
