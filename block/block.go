@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -61,14 +62,15 @@ func (e Extent) edges() [2]Extent {
 
 // Space is a best-fit allocator for a window, the address range of one company. It tracks only the free extents.
 type Space struct {
-	base, limit message.Addr // the window: its first address, and the first address after it
-	high        message.Addr // the high-water mark: the end of the highest extent that was ever taken (BLOCK4)
-	free        uint64       // bytes in all free extents
-	whole       uint64       // bytes in entirely free pages
-	byAddr      set          // keyed by Extent.addrKey; the other sets use Extent.sizeKey
-	bySize      set          // only the extents that contain whole pages; the others appear in byEdges
-	byPages     set          // Extent.Pages of each extent that contains whole pages
-	byEdges     set          // Extent.edges of every extent
+	base, limit integrity.Number[message.Addr] // the window: its first address, and the first address after it
+	high        integrity.Number[message.Addr] // the high-water mark: the end of the highest extent that was ever taken (BLOCK4)
+	free        integrity.Number[uint64]       // bytes in all free extents
+	whole       integrity.Number[uint64]       // bytes in entirely free pages
+
+	byAddr  set // keyed by Extent.addrKey; the other sets use Extent.sizeKey
+	bySize  set // only the extents that contain whole pages; the others appear in byEdges
+	byPages set // Extent.Pages of each extent that contains whole pages
+	byEdges set // Extent.edges of every extent
 }
 
 // addrKey and sizeKey turn an extent into an element of a set that is sorted by address, or by size and then by address.
@@ -85,12 +87,17 @@ func New(base, limit message.Addr) *Space {
 		base = math.MaxUint64 &^ mask
 	}
 	base = (base + mask) &^ mask
-	limit &^= mask
+	limit = max(base, limit&^mask)
 
-	s := &Space{base: base, limit: max(base, limit), high: base}
-	s.insert(Extent{s.base, uint64(s.limit - s.base)})
+	s := new(Space)
+	s.base.Set(base)
+	s.limit.Set(limit)
+	s.high.Set(base)
+	s.insert(Extent{base, uint64(limit - base)})
 	return s
 }
+
+func (s *Space) window() (base, limit message.Addr) { return s.base.Get(damaged), s.limit.Get(damaged) }
 
 // insert adds a free extent to all indexes and counters. It ignores an empty extent.
 func (s *Space) insert(e Extent) {
@@ -102,14 +109,14 @@ func (s *Space) insert(e Extent) {
 	if p := e.Pages(); p.Size > 0 {
 		s.bySize.insert(e.sizeKey())
 		s.byPages.insert(p.sizeKey())
-		s.whole += p.Size
+		s.whole.Add(p.Size)
 	}
 	for _, x := range e.edges() {
 		if x.Size > 0 {
 			s.byEdges.insert(x.sizeKey())
 		}
 	}
-	s.free += e.Size
+	s.free.Add(e.Size)
 }
 
 // remove is the inverse of insert.
@@ -118,14 +125,14 @@ func (s *Space) remove(e Extent) {
 	if p := e.Pages(); p.Size > 0 {
 		s.bySize.delete(e.sizeKey())
 		s.byPages.delete(p.sizeKey())
-		s.whole -= p.Size
+		s.whole.Add(-p.Size)
 	}
 	for _, x := range e.edges() {
 		if x.Size > 0 {
 			s.byEdges.delete(x.sizeKey())
 		}
 	}
-	s.free -= e.Size
+	s.free.Add(-e.Size)
 }
 
 // Take allocates the best fit for footprint, which must be a result of Footprint. For less than a page, it prefers pages that are
@@ -181,7 +188,7 @@ func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
 //
 // An allocation that may grow consists of whole pages, so avoid is called only for an address on a page boundary.
 func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (message.Addr, bool) {
-	high := s.high
+	high := s.High()
 	a, ok := s.Take(footprint)
 	if !ok || a%message.PageSize != 0 || !avoid(a) {
 		return a, ok
@@ -199,7 +206,7 @@ func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (m
 	if p := outer.Pages(); p.Size > 0 && outer.Addr == a {
 		a = (p.End() - message.Addr(footprint)) &^ (message.PageSize - 1)
 	}
-	s.high = high
+	s.high.Set(high)
 	s.carve(outer, Extent{a, footprint})
 	return a, true
 }
@@ -234,7 +241,7 @@ func (s *Space) carve(outer, x Extent) {
 	s.remove(outer)
 	s.insert(Extent{outer.Addr, uint64(x.Addr - outer.Addr)})
 	s.insert(Extent{x.End(), uint64(outer.End() - x.End())})
-	s.high = max(s.high, x.End())
+	s.high.Set(max(s.High(), x.End()))
 }
 
 // validate returns an error if x is empty, misaligned or outside the window.
@@ -243,8 +250,8 @@ func (s *Space) validate(x Extent) error {
 	if x.Size == 0 || uint64(x.Addr)&mask != 0 || x.Size&mask != 0 {
 		return message.Errorf(message.InvalidArgument, "extent %s is empty or not aligned to %d bytes", x, message.Alignment)
 	}
-	if x.Addr < s.base || x.Addr >= s.limit || x.Size > uint64(s.limit-x.Addr) {
-		return message.Errorf(message.InvalidArgument, "extent %s is outside the address range %s to %s", x, s.base, s.limit)
+	if base, limit := s.window(); x.Addr < base || x.Addr >= limit || x.Size > uint64(limit-x.Addr) {
+		return message.Errorf(message.InvalidArgument, "extent %s is outside the address range %s to %s", x, base, limit)
 	}
 	return nil
 }
@@ -311,10 +318,10 @@ func (s *Space) Give(x Extent) error {
 }
 
 // Free returns the number of free bytes.
-func (s *Space) Free() uint64 { return s.free }
+func (s *Space) Free() uint64 { return s.free.Get(damaged) }
 
 // Len returns the number of free extents.
-func (s *Space) Len() int { return s.byAddr.len }
+func (s *Space) Len() int { return s.byAddr.len() }
 
 // Contains returns the free extent that contains a, if there is one.
 func (s *Space) Contains(a message.Addr) (Extent, bool) {
@@ -336,7 +343,7 @@ func (s *Space) Largest() uint64 {
 func (s *Space) LargestPages() Extent { return fromSizeKey(s.byPages.max()) }
 
 // Whole returns the number of bytes in entirely free pages. All other pages of the window count as in use (BLOCK6).
-func (s *Space) Whole() uint64 { return s.whole }
+func (s *Space) Whole() uint64 { return s.whole.Get(damaged) }
 
 // Opens returns the number of entirely free pages that a successful Take(footprint) would use. For less than a page, that is 0 if
 // it fits into a partly used page, and 1 otherwise.
@@ -359,14 +366,14 @@ func (s *Space) Between() uint64 {
 }
 
 // High returns the high-water mark: the end of the highest extent that was ever taken, or the base if none was.
-func (s *Space) High() message.Addr { return s.high }
+func (s *Space) High() message.Addr { return s.high.Get(damaged) }
 
 // Raise increases the high-water mark, to restore its value from a snapshot.
 func (s *Space) Raise(high message.Addr) error {
-	if high < s.high || high > s.limit {
-		return message.Errorf(message.InvalidArgument, "high-water mark %s is not between %s and %s", high, s.high, s.limit)
+	if _, limit := s.window(); high < s.High() || high > limit {
+		return message.Errorf(message.InvalidArgument, "high-water mark %s is not between %s and %s", high, s.High(), limit)
 	}
-	s.high = high
+	s.high.Set(high)
 	return nil
 }
 
@@ -375,7 +382,7 @@ func (s *Space) All() iter.Seq[Extent] {
 	return func(yield func(Extent) bool) {
 		for _, segment := range s.byAddr.segments {
 			for _, p := range segment {
-				if !yield(fromAddrKey(p)) {
+				if !yield(fromAddrKey(p.open())) {
 					return
 				}
 			}
@@ -386,7 +393,8 @@ func (s *Space) All() iter.Seq[Extent] {
 // String lists the free extents, one per line.
 func (s *Space) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "window %s to %s, free %d, high %s\n", s.base, s.limit, s.free, s.high)
+	base, limit := s.window()
+	fmt.Fprintf(&b, "window %s to %s, free %d, high %s\n", base, limit, s.Free(), s.High())
 	for e := range s.All() {
 		fmt.Fprintf(&b, "  %s\n", e)
 	}

@@ -11,7 +11,8 @@ func (s *Space) Check() error {
 	// Visit the extents in the address index, and look for each in the other indexes.
 	var sum, whole uint64
 	var withPages, edges int
-	end := s.base // of the previous extent
+	base, limit := s.window()
+	end := base // of the previous extent
 	first := true
 	for e := range s.All() {
 		if err := s.validate(e); err != nil {
@@ -49,19 +50,50 @@ func (s *Space) Check() error {
 	}
 
 	// The other indexes must have no further entries, and the counters must match the totals.
-	if s.byEdges.len != edges || whole != s.whole {
+	if s.byEdges.len() != edges || whole != s.Whole() {
 		return violation("BLOCK6: found %d edges, but %d are indexed; found %d bytes in whole pages, but the counter is %d",
-			edges, s.byEdges.len, whole, s.whole)
+			edges, s.byEdges.len(), whole, s.Whole())
 	}
-	if s.bySize.len != withPages || s.byPages.len != withPages {
+	if s.bySize.len() != withPages || s.byPages.len() != withPages {
 		return violation("BLOCK2: %d extents contain whole pages, but %d are in the size index and %d in the page index",
-			withPages, s.bySize.len, s.byPages.len)
+			withPages, s.bySize.len(), s.byPages.len())
 	}
-	if sum != s.free {
-		return violation("BLOCK3: the free extents total %d bytes, but the counter is %d", sum, s.free)
+	if sum != s.Free() {
+		return violation("BLOCK3: the free extents total %d bytes, but the counter is %d", sum, s.Free())
 	}
-	if s.high < s.base || s.high > s.limit {
-		return violation("BLOCK4: the high-water mark %s is outside the address range", s.high)
+	if s.High() < base || s.High() > limit {
+		return violation("BLOCK4: the high-water mark %s is outside the address range", s.High())
 	}
 	return nil
+}
+
+// Scrub looks for damage in about the given number of bytes of the indexes (BLOCK7). from is 0 or the result next of the previous
+// call. The space may change between two calls.
+func (s *Space) Scrub(from uint64, bytes int) (next uint64, done bool) {
+	indexes := [...]*set{&s.byAddr, &s.bySize, &s.byPages, &s.byEdges}
+	segments := 0
+	for _, index := range indexes {
+		segments = max(segments, len(index.segments))
+	}
+
+	const segmentBytes = 16 * maxSegment
+	end := min(int(from)+max(bytes/segmentBytes, 1), segments)
+	for k := int(from); k < end; k++ {
+		for _, index := range indexes {
+			index.scrubSegment(k)
+		}
+	}
+	if end < segments {
+		return uint64(end), false
+	}
+
+	for _, index := range indexes {
+		index.scrubLengths()
+	}
+	// These methods check the counters that they return.
+	s.window()
+	s.High()
+	s.Free()
+	s.Whole()
+	return 0, true
 }

@@ -21,6 +21,7 @@
 //	BLOCK4  High never decreases: it is the end of the highest extent that was ever taken.
 //	BLOCK5  The free extents depend on what is taken, not on the order in which it was taken.
 //	BLOCK6  Whole is the number of bytes in pages that are entirely free. Take reduces it by the pages that Opens reports.
+//	BLOCK7  No result depends on a flipped bit in an extent or a counter. The method panics instead, with an *integrity.Damage.
 //
 // Lookups take O(log n) steps. An update also moves up to 128 elements, and occasionally an index's list of segments.
 //

@@ -11,9 +11,10 @@ import (
 func TestSetMatchesASortedSlice(t *testing.T) {
 	var s set
 	var want []pair
+	holds := func(s sealed, p pair) bool { return s.open() == p }
 	random := rand.New(rand.NewPCG(1, 2))
 	for step := range 24_000 {
-		p, growing := pair{1 + random.Uint64N(200), random.Uint64N(20)}, step/6000%2 == 0
+		p, growing := pair{16 + 16*random.Uint64N(200), 16 * random.Uint64N(20)}, step/6000%2 == 0
 		if !growing && len(want) > 0 && step%4 > 0 {
 			p = want[random.IntN(len(want))]
 		}
@@ -28,7 +29,7 @@ func TestSetMatchesASortedSlice(t *testing.T) {
 		} else if s.delete(p); found {
 			want = slices.Delete(want, i, i+1)
 		}
-		if s.len != len(want) || s.len > 0 && s.max() != want[s.len-1] || step%500 == 0 && !slices.Equal(slices.Concat(s.segments...), want) {
+		if s.len() != len(want) || s.len() > 0 && s.max() != want[s.len()-1] || step%500 == 0 && !slices.EqualFunc(slices.Concat(s.segments...), want, holds) {
 			t.Fatalf("step %d: the set differs", step)
 		}
 	}
