@@ -26,8 +26,8 @@ func (t *Table) Check() (err error) {
 		switch {
 		case !ok || same != l || !t.byNode.Has(l):
 			return internalError("lease %d is missing from the token index or the node index", l.Token)
-		case !l.valid() || l.Token == 0 || l.Token > t.last:
-			return internalError("LEASE21: lease %d is invalid; the last token issued is %d", l.Token, t.last)
+		case !l.valid() || l.Token == 0 || l.Token > t.Last():
+			return internalError("LEASE21: lease %d is invalid; the last token issued is %d", l.Token, t.Last())
 		case l.First < ends[l.Node]:
 			return internalError("LEASE1: node %s has two leases on page %d", l.Node, l.First)
 		case overlapsExclusive || (l.Exclusive && overlapsAny):

@@ -1,6 +1,9 @@
 package leases
 
-import "dmalloc/message"
+import (
+	"dmalloc/internal/core/integrity"
+	"dmalloc/message"
+)
 
 const (
 	// MaxLeases is the most leases that a company can have for its own data.
@@ -22,6 +25,11 @@ type Lease struct {
 	Session   uint64 // increases each time the node's process starts
 	Token     uint64
 	Length    uint64 // milliseconds
+}
+
+func (l Lease) hash() integrity.Hash {
+	h := integrity.Hash(0).Words(l.First, l.Pages, uint64(l.Node), l.Session, l.Token, l.Length)
+	return h.Flag(&l.Exclusive).Flag(&l.WriteBack)
 }
 
 // End returns the number of the first page after the lease.

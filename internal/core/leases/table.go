@@ -5,13 +5,17 @@ import (
 	"math"
 
 	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
+// damaged names a Table in an integrity.Damage.
+const damaged = "the table of leases"
+
 // Table holds the leases of a company.
 type Table struct {
-	last    uint64 // highest token issued
-	pages   *tree  // by first page and token, to find the leases on a range of pages
+	last    integrity.Number[uint64] // highest token issued
+	pages   *tree                    // by first page and token, to find the leases on a range of pages
 	byToken ordered.Tree[Lease]
 	byNode  ordered.Tree[Lease] // by node, session and token
 }
@@ -30,7 +34,8 @@ func byNode(a, b Lease) bool {
 
 // New returns an empty table.
 func New() *Table {
-	return &Table{byToken: ordered.New(byToken), byNode: ordered.New(byNode)}
+	sum := func(l Lease) uint32 { return l.hash().Sum() }
+	return &Table{byToken: ordered.NewChecked(damaged, byToken, sum), byNode: ordered.NewChecked(damaged, byNode, sum)}
 }
 
 // Clone returns an independent copy of the table in constant time.
@@ -43,7 +48,7 @@ func (t *Table) Clone() *Table {
 func (t *Table) Len() int { return t.byToken.Len() }
 
 // Last returns the highest token ever issued.
-func (t *Table) Last() uint64 { return t.last }
+func (t *Table) Last() uint64 { return t.last.Get(damaged) }
 
 // Outcome is the result of a LEASE.
 type Outcome struct {
@@ -116,8 +121,8 @@ func (t *Table) GrantWeighted(index uint64, want Lease, weight int) Outcome {
 		t.remove(l)
 	}
 	out.Ended = append(out.Ended, own...)
-	want.Token = max(index, t.last+1) // one log entry can grant several leases, and each needs its own token (LEASE21)
-	t.last = want.Token
+	want.Token = max(index, t.Last()+1) // one log entry can grant several leases, and each needs its own token (LEASE21)
+	t.last.Set(want.Token)
 	t.insert(want)
 	out.Lease = want
 	return out
@@ -171,6 +176,15 @@ func (t *Table) From(first, token uint64) iter.Seq[Lease] {
 // All iterates over all leases in order of first page and token. The table must not change during the iteration.
 func (t *Table) All() iter.Seq[Lease] { return t.From(0, 0) }
 
+// Scrub checks the given number of leases in all indexes. Its other argument and its results are those of ordered.Scrub.
+func (t *Table) Scrub(from any, leases int) (next any, done bool) {
+	t.Last() // checks the number
+	return ordered.ScrubWith(t.byToken, from, leases, func(l Lease) {
+		t.byNode.Has(l)
+		t.pages.from(l, func(Lease) bool { return false })
+	})
+}
+
 func (t *Table) insert(l Lease) {
 	t.pages = t.pages.insert(l)
 	t.byToken.ReplaceOrInsert(l)
@@ -186,7 +200,7 @@ func (t *Table) remove(l Lease) {
 // Restore rebuilds a table from the results of Last and All. It rejects input that no valid table could have produced.
 func Restore(last uint64, leases []Lease) (*Table, error) {
 	t := New()
-	t.last = last
+	t.last.Set(last)
 	for _, l := range leases {
 		if !l.valid() || t.Len() >= MaxWeighted {
 			return nil, internalError("lease %d is invalid, or there are too many leases", l.Token)

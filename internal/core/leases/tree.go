@@ -1,5 +1,7 @@
 package leases
 
+import "dmalloc/internal/core/integrity"
+
 // tree is an interval tree of leases, implemented as a treap ordered by first page and token. Each node records the highest end
 // in its subtree, so a search for overlapping leases skips the others. Nodes are immutable, so copying the root pointer copies
 // the tree. Priorities are hashes of the tokens instead of random numbers, so equal tables have identical trees.
@@ -7,17 +9,27 @@ type tree struct {
 	Lease
 	left, right *tree
 	end         uint64 // highest End in this subtree
+	sum         uint32 // of Lease and end
 }
 
-// update recomputes t.end from t and its children, and returns t.
+// checked returns t, which may be nil, after it has checked the sum.
+func (t *tree) checked() *tree {
+	if t != nil && t.sum != t.hash().Word(t.end).Sum() {
+		integrity.Fail(damaged)
+	}
+	return t
+}
+
+// update recomputes t.end from t and its children, seals t, and returns it. t must be new, or the copy of a checked node.
 func (t *tree) update() *tree {
 	t.end = t.End()
 	if t.left != nil {
-		t.end = max(t.end, t.left.end)
+		t.end = max(t.end, t.left.checked().end)
 	}
 	if t.right != nil {
-		t.end = max(t.end, t.right.end)
+		t.end = max(t.end, t.right.checked().end)
 	}
+	t.sum = t.hash().Word(t.end).Sum()
 	return t
 }
 
@@ -35,7 +47,7 @@ func before(a, b Lease) bool {
 
 // split divides the tree into the leases before l and the rest.
 func (t *tree) split(l Lease) (low, high *tree) {
-	if t == nil {
+	if t.checked() == nil {
 		return nil, nil
 	}
 	n := *t
@@ -50,9 +62,9 @@ func (t *tree) split(l Lease) (low, high *tree) {
 // join is the inverse of split.
 func join(low, high *tree) *tree {
 	switch {
-	case low == nil:
+	case low.checked() == nil:
 		return high
-	case high == nil:
+	case high.checked() == nil:
 		return low
 	}
 	if priority(low.Token) > priority(high.Token) {
@@ -72,7 +84,7 @@ func (t *tree) insert(l Lease) *tree {
 
 // remove returns the tree without the lease that has l's first page and token. That lease must exist.
 func (t *tree) remove(l Lease) *tree {
-	if t.First == l.First && t.Token == l.Token {
+	if t.checked().First == l.First && t.Token == l.Token {
 		return join(t.left, t.right)
 	}
 	n := *t
@@ -86,7 +98,7 @@ func (t *tree) remove(l Lease) *tree {
 
 // overlapping calls f, in order, for each lease that overlaps pages [first, end), until f returns false.
 func (t *tree) overlapping(first, end uint64, f func(Lease) bool) bool {
-	if t == nil || t.end <= first {
+	if t.checked() == nil || t.end <= first {
 		return true
 	}
 	if !t.left.overlapping(first, end, f) {
@@ -103,7 +115,7 @@ func (t *tree) overlapping(first, end uint64, f func(Lease) bool) bool {
 
 // from calls f, in order, for each lease at or after l, until f returns false.
 func (t *tree) from(l Lease, f func(Lease) bool) bool {
-	if t == nil {
+	if t.checked() == nil {
 		return true
 	}
 	if before(t.Lease, l) {

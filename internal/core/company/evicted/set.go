@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -119,13 +121,45 @@ type tombstone struct {
 	key     uint64 // the attempt's Attempt.Key
 	used    uint64 // when the replies were last used
 	attempt uint32 // the attempt's ID, whose low byte is its caller
+	sum     uint32 // of the other fields
+}
+
+// damaged names a Set in an integrity.Damage.
+const damaged = "the record of evicted replies"
+
+func (x tombstone) checksum() uint32 {
+	return integrity.Hash(0).Words(x.key, x.used, uint64(x.attempt)).Sum()
+}
+
+// checked returns x after it has checked the sum.
+func (x tombstone) checked() tombstone {
+	if x.sum != x.checksum() {
+		integrity.Fail(damaged)
+	}
+	return x
 }
 
 // tally summarizes the tombstones of one key. attempts is the XOR of their IDs, which can be updated when one is added or
 // removed. So tally{1, id} means that the key has exactly one tombstone, that of the attempt id.
 type tally struct{ count, attempts uint32 }
 
+// keyTally is an item of the index. The index is no map, because a map would miss a key with a flipped bit without notice.
+type keyTally struct {
+	key uint64
+	tally
+}
+
+func newIndex() ordered.Tree[keyTally] {
+	less := func(a, b keyTally) bool { return a.key < b.key }
+	sum := func(x keyTally) uint32 {
+		return integrity.Hash(0).Words(x.key, uint64(x.count), uint64(x.attempts)).Sum()
+	}
+	return ordered.NewChecked(damaged, less, sum)
+}
+
 // Set is what is known about the evicted replies of one table. The zero value is empty.
+//
+// It checks its tombstones for damage. The table's checksum must cover the exported fields.
 type Set struct {
 	Replies  Horizon // of the replies that the table has evicted; Add advances it
 	Keys     Horizon // of the tombstones that have been evicted or have expired, except the Timed ones; pop advances it
@@ -136,21 +170,31 @@ type Set struct {
 	// queues has the tombstones of each caller, oldest first. A queue is only appended to and cut at the front, so clones can
 	// share its array. queues and byKey are nil while there are no tombstones.
 	queues [][]tombstone
-	byKey  map[uint64]tally // an index of the same tombstones
-	count  int              // the number of tombstones in all queues
+	byKey  ordered.Tree[keyTally] // an index of the same tombstones
+	count  integrity.Number[int]  // the number of tombstones in all queues
+}
+
+func (s *Set) len() int { return s.count.Get(damaged) }
+
+func (s *Set) tallyOf(key uint64) tally {
+	if s.byKey == nil || key == 0 {
+		return tally{}
+	}
+	x, _ := s.byKey.Get(keyTally{key: key})
+	return x.tally
 }
 
 // Add notes that the replies of an attempt were evicted. They were last used at the given time.
 func (s *Set) Add(a message.Attempt, used, clock uint64) {
 	s.Replies = max(s.Replies, Horizon(used+1))
-	t := s.byKey[a.Key]
+	t := s.tallyOf(a.Key)
 	needsTombstone := a.Key != 0 && a.ID != 0 && clock-used <= lifetime
 	hasTombstone := t.count > 1 || t == tally{1, a.ID} // two tombstones of a key already refuse every attempt: EVICTED2
 	if !needsTombstone || hasTombstone {
 		return
 	}
 
-	if s.count >= max(s.Weight, 1)*MaxTombstones {
+	if s.len() >= max(s.Weight, 1)*MaxTombstones {
 		s.pop(s.callerToEvict())
 	}
 	s.push(tombstone{key: a.Key, used: used, attempt: a.ID})
@@ -175,44 +219,45 @@ func (s *Set) callerToEvict() int {
 func (s *Set) push(x tombstone) {
 	if s.byKey == nil {
 		s.queues = make([][]tombstone, callers)
-		s.byKey = map[uint64]tally{}
+		s.byKey = newIndex()
 	}
 
-	t := s.byKey[x.key]
-	s.byKey[x.key] = tally{t.count + 1, t.attempts ^ x.attempt}
+	t := s.tallyOf(x.key)
+	s.byKey.ReplaceOrInsert(keyTally{x.key, tally{t.count + 1, t.attempts ^ x.attempt}})
+	x.sum = x.checksum()
 	s.queues[x.attempt%callers] = append(s.queues[x.attempt%callers], x)
-	s.count++
+	s.count.Add(1)
 }
 
 // pop removes the oldest tombstone of a caller.
 func (s *Set) pop(caller int) {
-	x := s.queues[caller][0]
+	x := s.queues[caller][0].checked()
 	s.queues[caller] = s.queues[caller][1:]
 	if len(s.queues[caller]) == 0 {
 		s.queues[caller] = nil
 	}
 
-	if t := s.byKey[x.key]; t.count > 1 {
-		s.byKey[x.key] = tally{t.count - 1, t.attempts ^ x.attempt}
+	if t := s.tallyOf(x.key); t.count > 1 {
+		s.byKey.ReplaceOrInsert(keyTally{x.key, tally{t.count - 1, t.attempts ^ x.attempt}})
 	} else {
-		delete(s.byKey, x.key)
+		s.byKey.Delete(keyTally{key: x.key})
 	}
 
 	if caller != Timed {
 		s.Keys = max(s.Keys, Horizon(x.used+1))
 	}
 
-	s.count--
-	if s.count == 0 {
-		s.queues, s.byKey = nil, nil // a map never shrinks
+	s.count.Add(-1)
+	if s.len() == 0 {
+		s.queues, s.byKey = nil, nil
 	}
 }
 
 // Expire removes the tombstones that are older than message.ClientExpiry.
 func (s *Set) Expire(clock uint64) {
 	for i := 0; i < len(s.queues); i++ {
-		// If pop removes the last tombstone, it sets s.queues to nil, so s.count must be tested first.
-		for s.count > 0 && len(s.queues[i]) > 0 && clock-s.queues[i][0].used > lifetime {
+		// If pop removes the last tombstone, it sets s.queues to nil, so s.len must be tested first.
+		for s.len() > 0 && len(s.queues[i]) > 0 && clock-s.queues[i][0].checked().used > lifetime {
 			s.pop(i)
 		}
 	}
@@ -229,7 +274,7 @@ func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
 	}
 
 	// Otherwise it is refused if its key has a tombstone, unless the only one is this attempt's own.
-	t := s.byKey[a.Key]
+	t := s.tallyOf(a.Key)
 	return t.count != 0 && t != tally{1, a.ID} // EVICTED4
 }
 
@@ -247,7 +292,7 @@ func (s *Set) RefusesClient(m *message.Message) bool {
 	mayHaveKey := m.Attempt == (message.Attempt{}) && m.Low == 1
 	keyed := m.Attempt.Key != 0 || (mayHaveKey && AtMostOnce(m.Op))
 	// The Attempt that is looked up has no age, so Refuses needs neither a horizon nor the clock.
-	return keyed && s.count > 0 && s.Refuses(message.Attempt{Key: KeyOf(m.Client), ID: m.Attempt.ID}, 0, 0)
+	return keyed && s.len() > 0 && s.Refuses(message.Attempt{Key: KeyOf(m.Client), ID: m.Attempt.ID}, 0, 0)
 }
 
 // MayHaveLost reports whether a request without a stored reply may have been applied before a recovery, and still be in effect
@@ -289,6 +334,27 @@ func leavesCompany(m *message.Message) bool {
 const Refusal = "the cluster no longer has the result of this request, which was first sent too long ago or before a recovery; " +
 	"it was not applied again, but an earlier attempt may have succeeded; check the data before you send it as a new request"
 
+// Scrub checks the given number of tombstones. from is 0 or the result next of the previous call.
+func (s *Set) Scrub(from uint64, tombstones int) (next uint64, done bool) {
+	if s.len() == 0 {
+		return 0, true
+	}
+
+	// A position is a caller in the low byte, and above it an index in that caller's queue.
+	caller, i := from%callers, int(from/callers)
+	for tombstones = max(tombstones, 1); caller < callers; caller++ {
+		for queue := s.queues[caller]; i < len(queue); i++ {
+			if tombstones == 0 {
+				return uint64(i)*callers + caller, false
+			}
+			s.tallyOf(queue[i].checked().key)
+			tombstones--
+		}
+		i = 0
+	}
+	return 0, true
+}
+
 // Clone returns a copy for Append, which may run while s changes. It costs a few words for each caller.
 func (s *Set) Clone() *Set {
 	return &Set{Replies: s.Replies, Keys: s.Keys, Recovery: s.Recovery, queues: slices.Clone(s.queues)}
@@ -303,7 +369,7 @@ func (s *Set) Append(b []byte) []byte {
 	}
 	for _, q := range s.queues {
 		for _, x := range q {
-			b = le.AppendUint64(b, x.key)
+			b = le.AppendUint64(b, x.checked().key)
 			b = le.AppendUint64(b, x.used)
 			b = le.AppendUint32(b, x.attempt)
 		}

@@ -34,15 +34,15 @@ func TestTombstonesOfOneRequest(t *testing.T) {
 	for range 10_000 {
 		s.Add(first, 5, 5)
 	}
-	if s.count != 1 || s.Refuses(first, 0, 5) || !s.Refuses(second, 0, 5) || s.Refuses(attempt(2, 2, 0), 0, 5) {
-		t.Errorf("%d tombstones of one attempt; there must be one, which refuses only the key's other attempts", s.count)
+	if s.len() != 1 || s.Refuses(first, 0, 5) || !s.Refuses(second, 0, 5) || s.Refuses(attempt(2, 2, 0), 0, 5) {
+		t.Errorf("%d tombstones of one attempt; there must be one, which refuses only the key's other attempts", s.len())
 	}
 	s.Add(second, 5, 5)
 	s.Add(attempt(1, 3, 0), 5, 5)
-	if s.count != 2 || !s.Refuses(first, 0, 5) || !s.Refuses(second, 0, 5) {
-		t.Errorf("%d tombstones of three attempts; there must be two, which refuse all", s.count)
+	if s.len() != 2 || !s.Refuses(first, 0, 5) || !s.Refuses(second, 0, 5) {
+		t.Errorf("%d tombstones of three attempts; there must be two, which refuse all", s.len())
 	}
-	if s.Expire(6 + lifetime); s.count != 0 || s.Refuses(second, 0, 6+lifetime) {
+	if s.Expire(6 + lifetime); s.len() != 0 || s.Refuses(second, 0, 6+lifetime) {
 		t.Error("the tombstones have not expired")
 	}
 	for _, other := range []message.Attempt{second, {Key: 1}} {
@@ -60,8 +60,8 @@ func TestBusiestCallerLosesFirst(t *testing.T) {
 	for i := range uint64(2 * MaxTombstones) {
 		s.Add(attempt(2+i, 1, 8), i/1000, i/1000)
 	}
-	if s.count != MaxTombstones || !s.Refuses(attempt(1, 2, 7), 0, 524) || s.Refuses(attempt(2, 2, 8), 0, 524) {
-		t.Errorf("%d tombstones; the quiet caller must keep its only one, and the busy one lose its oldest", s.count)
+	if s.len() != MaxTombstones || !s.Refuses(attempt(1, 2, 7), 0, 524) || s.Refuses(attempt(2, 2, 8), 0, 524) {
+		t.Errorf("%d tombstones; the quiet caller must keep its only one, and the busy one lose its oldest", s.len())
 	}
 	s.Add(attempt(1<<40, 1, Timed), 524, 524)
 	s.Add(attempt(1<<41, 1, Timed), 524, 524)

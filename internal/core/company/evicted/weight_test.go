@@ -14,7 +14,7 @@ func TestWeightRaisesTheLimitOnTombstones(t *testing.T) {
 		t.Fatal(err)
 	}
 	loaded.Add(attempt(want+1, 1, 7), 0, 0) // without a weight, this replaces a tombstone
-	if s.count != want || loaded.count != want {
-		t.Errorf("%d tombstones with weight 2, and %d after one more with weight 1, want %d each", s.count, loaded.count, want)
+	if s.len() != want || loaded.len() != want {
+		t.Errorf("%d tombstones with weight 2, and %d after one more with weight 1, want %d each", s.len(), loaded.len(), want)
 	}
 }

@@ -27,6 +27,11 @@ func DescendFrom[T any](set Tree[T], from T, f func(T) bool) {
 // Scrub checks the given number of items, at least one, and reports whether it has reached the end of the tree. from is nil or
 // the result next of the previous call. The tree may change between two calls.
 func Scrub[T any](set Tree[T], from any, items int) (next any, done bool) {
+	return ScrubWith(set, from, items, func(T) {})
+}
+
+// ScrubWith is Scrub for items that refer to more than their sums cover. It calls check for each.
+func ScrubWith[T any](set Tree[T], from any, items int, check func(T)) (next any, done bool) {
 	t := set.(*tree[T])
 	t.Len() // checks the count
 
@@ -40,6 +45,7 @@ func Scrub[T any](set Tree[T], from any, items int) (next any, done bool) {
 			next = item
 			return false
 		}
+		check(item)
 		items--
 		return true
 	})
