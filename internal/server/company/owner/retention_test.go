@@ -117,7 +117,7 @@ func TestIdleReplicaAsksForASnapshot(t *testing.T) {
 func idleReplicaAsks(t *testing.T, stateSize uint64) {
 	t.Helper()
 	h := &Host{snapshotGap: time.Millisecond, snapshotRequests: make(chan message.CompanyID, 1)}
-	c := &machine{id: 1, origin: 1, state: &seqMachine{}}
+	c := &machine{closed: make(chan struct{}), id: 1, origin: 1, state: &seqMachine{}}
 	h.initSnapshotTrigger(c, 1)
 	defer c.Close()
 	c.log.began, c.log.bytes, c.log.uncounted = time.Now().Add(time.Hour), minLog, stateSize
