@@ -67,6 +67,8 @@ type storedReply struct {
 	// These are the Key and the ID of the request's message.Attempt, from which evict makes the trace.
 	Key     uint64 `json:"key,omitempty"`
 	Attempt uint32 `json:"attempt,omitempty"`
+
+	sum uint32 // of all other fields; dedup.add sets it
 }
 
 // basis records which companies a stored lookup depends on: those from First to Last. A stored lookup is a reply in which a
@@ -172,6 +174,7 @@ func (x *dedup) add(a *storedReply) {
 	if x.byID == nil {
 		x.byID = map[requestID]*storedReply{}
 	}
+	a.sum = a.checksum()
 	x.byID[a.id()] = a
 	x.Answers = append(x.Answers, a)
 	x.size += a.size()
@@ -183,6 +186,7 @@ func (x *dedup) add(a *storedReply) {
 // evict removes the oldest reply. From format 7 on, it records the eviction, so that a late duplicate is refused.
 func (x *dedup) evict() {
 	a := x.Answers[0]
+	a.check(a.id())
 	delete(x.byID, a.id())
 	if x.byClient && a.Key == 0 && a.Attempt == 0 { // the request stated no Attempt: EVICTED6
 		x.evicted.Add(evicted.OfClient(a.Client), a.Clock, x.Clock)
@@ -235,7 +239,9 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	if !rulesFor(s.d).dedup || !hasID || leaderStep(m) {
 		return apply()
 	}
-	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {
+	id := requestID{m.Client, m.Seq}
+	if a := s.dedup.byID[id]; a != nil {
+		a.check(id)
 		return a.result(s.d)
 	}
 

@@ -57,6 +57,7 @@ func TestDuplicateGetsTheFirstAnswer(t *testing.T) {
 	}
 	s.d = s.d.Clone()
 	s.d.Jobs = []message.Job{{Name: "sort"}}
+	s.seal()
 	elapse(s, message.ClientExpiry)
 	loaded, err := Load(bytes.NewReader(snapshotBytes(t, s.Snapshot())))
 	if err != nil {
@@ -160,6 +161,7 @@ func TestStoredLookupEndsWithItsGeneration(t *testing.T) {
 	second := s.d.Clone().Companies[1]
 	second.ID, second.Base, second.Limit = 2, message.CompanyID(2).Base(), message.CompanyID(2).Limit()
 	s.d.Companies = append(s.d.Companies, second)
+	s.seal()
 	lookup := func(seq, company, generation uint64) *message.Message {
 		m := recordStep(seq, message.RecordLookup, "found")
 		m.Size, m.Length = company, generation

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -20,21 +21,30 @@ type State struct {
 	index uint64             // of the last applied entry
 	dedup dedup              // the stored replies
 	names nameIndex          // all names, from format 6 on
+	sums  sums               // guard.go
 }
 
 // New returns the state for the cluster's initial directory, which all owners compute identically.
 func New(initial *message.Directory) *State {
-	return &State{d: initial.Clone(), names: newNameIndex(initial.Names)}
+	s := &State{d: initial.Clone(), names: newNameIndex(initial.Names)}
+	s.seal()
+	return s
 }
 
 // Index returns the index of the last applied entry.
 func (s *State) Index() uint64 { return s.index }
 
-// Current returns the current directory, which is immutable.
-func (s *State) Current() *message.Directory { return s.d }
+// Current returns the current directory, which is immutable. It reads all of it, to check it.
+func (s *State) Current() *message.Directory {
+	checkValue(s.d, s.sums.value)
+	return s.d
+}
 
 // Apply applies one Raft entry.
 func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
+	s.checkSums()
+	before := s.d
+
 	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
 	// Prepare the deduplication (dedup.go). The entry advances the clock by which stored replies expire. An UPGRADE changes how
 	// evictions are recorded only from the next entry on.
@@ -55,6 +65,11 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 		})
 	}
 	s.index = index
+
+	s.sums.counters = s.sumCounters()
+	if s.d != before {
+		s.sums.value = integrity.DeepSum(s.d)
+	}
 	return out
 }
 
@@ -252,6 +267,7 @@ func boot(n *message.Node, req message.Node) company.Result {
 
 // Read answers DIRECTORY and NAMES.
 func (s *State) Read(m *message.Message) *message.Message {
+	checkValue(s.d, s.sums.value)
 	if m.Op == message.NAMES {
 		return s.readNames(m)
 	}
@@ -269,6 +285,8 @@ type Snapshot struct {
 	stored stored
 	index  uint64
 	names  ordered.Tree[message.Name] // the name index; nil if the directory value lists all names
+
+	valueSum uint64 // the checksum of stored.Directory
 }
 
 // stored is the JSON part of a snapshot: the directory's fields and, from format 6 on, a few more.
@@ -282,7 +300,8 @@ type stored struct {
 
 // Snapshot returns a view of the current state that later entries do not change.
 func (s *State) Snapshot() *Snapshot {
-	x := &Snapshot{stored: stored{Directory: s.d}, index: s.index}
+	s.checkSums()
+	x := &Snapshot{stored: stored{Directory: s.d}, index: s.index, valueSum: s.sums.value}
 	x.names, x.stored.Fences = s.names.snapshot(s.d)
 	if x.names != nil {
 		x.stored.Indexed = x.names.Len()
@@ -314,7 +333,14 @@ const (
 //	         JSON of the type stored
 //	4 bytes  CRC-32C of all the above
 //	         the name index (see writeIndex), if the JSON does not list all names
+//
+// It calls integrity.Fail instead of writing a damaged part.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
+	s.check()
+	return s.write(w)
+}
+
+func (s *Snapshot) write(w io.Writer) (int64, error) {
 	body := message.JSON(s.stored)
 	b := append([]byte(magic), make([]byte, 12)...)
 	binary.LittleEndian.PutUint64(b[4:], s.index)
@@ -331,12 +357,13 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 
 // Checksum returns the hash by which owners are compared. It covers what WriteTo writes, except the local texts (DIRECTORY25).
 func (s *Snapshot) Checksum() [sha256.Size]byte {
+	s.check()
 	replicated := *s
 	if s.stored.Dedup != nil {
 		replicated.stored.Dedup = s.stored.Dedup.withoutLocalTexts()
 	}
 	h := sha256.New()
-	_, _ = replicated.WriteTo(h) // writing to a hash cannot fail
+	_, _ = replicated.write(h) // writing to a hash cannot fail
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
@@ -383,6 +410,7 @@ func Load(r io.Reader) (*State, error) {
 	if err := s.Check(); err != nil {
 		return nil, err
 	}
+	s.seal()
 	return s, nil
 }
 

@@ -89,6 +89,8 @@
 //	DIRECTORY24 A register move that gives up members ends by voiding what every node outside the new members has stored.
 //	DIRECTORY25 The text of a refusal that the directory words in format 10 or later is local: owners may word it differently.
 //	    Raft snapshots keep it for retries. The checksum omits it, and it counts toward eviction with a fixed size.
+//	DIRECTORY26 Nothing that fails its checksum is served, copied into a new directory value or written to a snapshot. The
+//	    method that meets it calls integrity.Fail. Scrub finds such damage in the parts that nobody uses.
 //
 // The state has the methods of package company's state (Apply, Read, Snapshot, Load) but shares none of its rules, so it is a
 // package of its own. Next: package owner, which replicates both.

@@ -87,7 +87,9 @@ func TestTheLastNodeStays(t *testing.T) {
 func TestGoneWithRegisters(t *testing.T) {
 	s := New(sample())
 	s.d.Nodes = append(s.d.Nodes, message.Node{ID: 3})
+	s.seal()
 	s.d.Registers = message.Registers{Epoch: 1, Replicas: 1, Members: []message.Member{{Node: 3}}}
+	s.seal()
 	want(t, apply(t, s, valueMessage(message.DISMISS, 3)), message.Done)
 	want(t, apply(t, s, valueMessage(message.GONE, 3)), message.Busy)
 	want(t, apply(t, s, jsonMessage(message.REGCHANGE, []message.NodeID{0})), message.Done)

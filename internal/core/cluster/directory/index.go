@@ -23,8 +23,9 @@ type nameIndex struct {
 }
 
 func newNameIndex(all []message.Name) nameIndex {
+	byName := func(a, b message.Name) bool { return a.Name < b.Name }
 	x := nameIndex{
-		entries: ordered.New(func(a, b message.Name) bool { return a.Name < b.Name }),
+		entries: ordered.NewChecked("the index of names", byName, sumName),
 		fences:  map[message.CompanyID]message.TagFence{},
 	}
 	for _, n := range all {

@@ -40,6 +40,7 @@ func withIndex(count int) *State {
 			s.publish()
 		}
 	}
+	s.seal()
 	return s
 }
 

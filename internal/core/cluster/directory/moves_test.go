@@ -11,8 +11,10 @@ import (
 func withTable(t *testing.T) *State {
 	s := planned(3)
 	s.d.Settings.Version = message.LatestFormat
+	s.seal()
 	want(t, apply(t, s, tableMessage(message.TABLEADD, "a", "text", `"int"`)), message.Done)
 	s.d.Table("a").Companies = 3
+	s.seal()
 	return s
 }
 
@@ -66,6 +68,7 @@ func TestMoveOfSlots(t *testing.T) {
 func TestUpgradeMarksLegacyTables(t *testing.T) {
 	s := withTable(t)
 	s.d.Settings.Version = 5
+	s.seal()
 	begin := slotStep(message.MoveBegin, message.SlotMove{ID: 1, From: 1, To: 3, Slots: []uint16{0}}, 0)
 	want(t, apply(t, s, begin), message.Unsupported)
 	want(t, apply(t, s, valueMessage(message.UPGRADE, 6)), message.Done)
@@ -80,6 +83,7 @@ func TestUpgradeMarksLegacyTables(t *testing.T) {
 func TestRestoreOfMovedTables(t *testing.T) {
 	s := withTable(t)
 	s.d.Companies[1].Generation = 5
+	s.seal()
 	want(t, apply(t, s, slotStep(message.MoveBegin, message.SlotMove{ID: 1, From: 1, To: 3, Slots: []uint16{0}}, 0)), message.Done)
 	restoring := func(table message.Table) *message.Message {
 		r := message.Restore{Epoch: s.Current().Epoch, Tables: []message.Table{table}}

@@ -28,6 +28,7 @@ const somewhere = message.HeapBase + 0x1000
 func TestUpgrade(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = 4
+	s.seal()
 	want(t, apply(t, s, setNameMessage("config", somewhere)), message.Unsupported)
 	want(t, apply(t, s, valueMessage(message.UPGRADE, 9)), message.Done)
 	want(t, apply(t, s, valueMessage(message.UPGRADE, message.LatestFormat+1)), message.Unsupported)
@@ -56,6 +57,7 @@ func TestNamesInFormat5(t *testing.T) {
 	slow.Skip(t)
 	s := planned(3)
 	s.d.Settings.Version = 5
+	s.seal()
 	for _, step := range []struct {
 		m    *message.Message
 		want message.Code
@@ -94,6 +96,7 @@ func TestNamesInFormat5(t *testing.T) {
 func TestTaggedNames(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = 5
+	s.seal()
 	step := func(step, tag, generation uint64, code message.Code, tags ...uint64) {
 		t.Helper()
 		m := jsonMessage(message.NAME, message.Name{Name: "config", Address: somewhere, Tag: tag})
@@ -127,6 +130,7 @@ func TestNamesAgreeWithMaps(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		s := planned(3)
 		s.d.Settings.Version = 5
+		s.seal()
 		of, at := map[string]message.Addr{}, map[message.Addr]string{}
 		for range rapid.IntRange(1, 40).Draw(r, "steps") {
 			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(r, "name")

@@ -11,6 +11,7 @@ import (
 func withSnapshotFormat(nodes int) *State {
 	s := planned(nodes)
 	s.d.Settings.Version = message.LatestFormat
+	s.seal()
 	return s
 }
 

@@ -17,8 +17,10 @@ func tableMessage(op message.Op, name, key, types string) *message.Message {
 func TestTables(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = 4
+	s.seal()
 	want(t, apply(t, s, tableMessage(message.TABLEADD, "a", "text", `"int"`)), message.Unsupported)
 	s.d.Settings.Version = message.LatestFormat
+	s.seal()
 	for _, x := range []struct {
 		name, key, types string
 		want             message.Code
@@ -61,10 +63,12 @@ func TestNamespaces(t *testing.T) {
 		return &message.Pager{Kind: kind, Options: json.RawMessage(text)}
 	}
 	s.d.Settings.Version = 4
+	s.seal()
 	if r := want(t, apply(t, s, adding("todo", "text", `"document"`, options("cluster", ""))), message.Unsupported); !strings.Contains(r.Text, "upgrade") {
 		t.Errorf("it does not say what to do: %s", r.Text)
 	}
 	s.d.Settings.Version = message.LatestFormat
+	s.seal()
 	for _, x := range []struct {
 		name, key, typ string
 		pager          *message.Pager
@@ -104,6 +108,7 @@ func TestNamespaces(t *testing.T) {
 func TestRecreatedNamespaceKeepsItsCompanies(t *testing.T) {
 	s := planned(3)
 	s.d.Settings.Version = message.LatestFormat
+	s.seal()
 	companies := func(name string) int { // of a namespace that is made and removed
 		want(t, apply(t, s, tableMessage(message.TABLEADD, name, "text", `"document"`)), message.Done)
 		n := s.Current().Table(name).Companies
@@ -112,8 +117,10 @@ func TestRecreatedNamespaceKeepsItsCompanies(t *testing.T) {
 	}
 	all := s.d.Companies
 	s.d.Companies = all[:len(all)-1]
+	s.seal()
 	had := companies("todo")
 	s.d.Companies = all
+	s.seal()
 	for i := range message.MaxTables + 1 {
 		if again, other := companies("todo"), companies(fmt.Sprint("n", i)); again != had || other != had+1 {
 			t.Fatalf("it had %d companies and has %d, and a new one has %d", had, again, other)

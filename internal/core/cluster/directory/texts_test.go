@@ -17,6 +17,7 @@ func refusedDrop() *message.Message { return numbered(message.JOBDROP, 1, "absen
 func ownerWithWording(format int, text string) *State {
 	s := stateOfFormat(format)
 	s.applyOnce(1, refusedDrop(), func() company.Result { return company.Result{Code: message.NoSuchJob, Text: text} })
+	s.seal()
 	return s
 }
 
