@@ -146,7 +146,7 @@ func (s *feedTable) subscribe(r *owner.Replica) *feed {
 			defer f.mu.Unlock()
 			s.replace(r.ID, f)
 
-			r.View(func(m owner.Machine) { f.begin = m.Index() }) // read after publishing f, so that no later entry is missed
+			f.begin = r.Status().Applied // read after publishing f, so that no later entry is missed
 			// A restored company may have no entry yet, and must still report earlier cursors as lost.
 			f.begin = max(f.begin, owner.FirstIndex(r.Generation))
 			f.last = f.begin

@@ -168,8 +168,8 @@ func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool)
 	r := s.host.Replica(m.Company)
 	if m.Op == message.COMMITPREPARED && m.Company != 0 && r != nil { // the items came with the PREPARE
 		known := false
-		service.View(r, func(x *company.Company) { data, known = x.PreparedItems(m.Txn) })
-		if !known { // a new leader may not have applied the PREPARE yet
+		err := service.View(r, func(x *company.Company) { data, known = x.PreparedItems(m.Txn) })
+		if err != nil || !known { // a new leader may not have applied the PREPARE yet
 			return nil, true
 		}
 	}
