@@ -17,9 +17,9 @@ import (
 
 // slowDocuments makes node 0 list count documents to its page table, each after a delay.
 func slowDocuments(l *shellLauncher, count int, delay time.Duration) {
-	(*testcluster.Field[*sqlview.Table](l.Nodes[0], "table")).Documents = func(yield func(sqlview.Document) bool) {
+	(*testcluster.Field[*sqlview.Table](l.Nodes[0], "table")).Documents = func(yield func(sqlview.Document, error) bool) {
 		for i := range count {
-			if time.Sleep(delay); !yield(sqlview.Document{Name: fmt.Sprint(i)}) {
+			if time.Sleep(delay); !yield(sqlview.Document{Name: fmt.Sprint(i)}, nil) {
 				return
 			}
 		}
