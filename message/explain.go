@@ -194,7 +194,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 	Broken: {
 		means: "A consistency check found a violation: a drill failed, or the owners of a company store different data.",
 		done:  "No. The check is read-only.",
-		do:    "Keep the data directory and the printed script, run `sysdump`, and report a bug. `verify` identifies the node that differs, and `revive ID --wipe` rebuilds that node from the other owners.",
+		do:    "Keep the data directory and the printed script, run `sysdump`, and report a bug. `verify` identifies the node that differs. If a majority of the owners agrees, they repair that replica by themselves; otherwise `status` says what to do.",
 		exit:  failedExit,
 	},
 	Fenced: {

@@ -46,7 +46,7 @@ func plants() []plant {
 // a fault that could not be injected, or too few operations.
 func (v verdict) broken() bool {
 	promises := []string{history.NotLinear, history.Lost, history.Stale, history.Invented, history.Twice, history.Repeated, history.Unexpected,
-		history.Locks, history.Overlap, history.Reused, history.Tagged}
+		history.Locks, history.Overlap, history.Reused, history.Tagged, history.Diverged}
 	for _, f := range v.Findings {
 		if slices.Contains(promises, f.Check) {
 			return v.Verdict == drill.Fail

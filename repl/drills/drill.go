@@ -396,9 +396,12 @@ func drillCluster(s *repl.Shell, c *repl.Call) drill.Cluster {
 		Programs:  &drill.Programs{Start: start, Unmap: heap(s).Unmap, Locks: heap(s)},
 		Verify:    func(ctx context.Context) error { return awaitEqualReplicas(ctx, s) },
 		Losses:    func(ctx context.Context, n message.NodeID) (drill.LossReport, error) { return lossReport(ctx, s, n) },
-		HTTP:      s.Options.Drill.HTTP,
-		Command:   s.Options.Drill.Command,
-		Announce:  func(line string) { announce(c.Ctx, s, "drill: "+line) },
+		Repairs: func(ctx context.Context, n message.NodeID) (drill.RepairReport, error) {
+			return repairReport(ctx, s, n)
+		},
+		HTTP:     s.Options.Drill.HTTP,
+		Command:  s.Options.Drill.Command,
+		Announce: func(line string) { announce(c.Ctx, s, "drill: "+line) },
 	}
 }
 
@@ -495,16 +498,36 @@ func (f drillFaults) Do(ctx context.Context, line string) error {
 // lossReport returns how many cached writes a node has lost. The session identifies one run of the node's process, by its
 // incarnation and its number of starts.
 func lossReport(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.LossReport, error) {
-	reply, err := heap(s).Ask(ctx, n, message.New(message.STATUS))
+	status, err := nodeStatus(ctx, s, n)
 	if err != nil {
 		return drill.LossReport{}, err
 	}
+	return drill.LossReport{Session: sessionOf(status), Lost: status.Cache.Lost}, nil
+}
+
+// repairReport asks a node for its latest cases of damage.
+func repairReport(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.RepairReport, error) {
+	status, err := nodeStatus(ctx, s, n)
+	if err != nil {
+		return drill.RepairReport{}, err
+	}
+	return drill.RepairReport{Session: sessionOf(status), Repairs: status.Repairs}, nil
+}
+
+func nodeStatus(ctx context.Context, s *repl.Shell, n message.NodeID) (*message.NodeStatus, error) {
+	reply, err := heap(s).Ask(ctx, n, message.New(message.STATUS))
+	if err != nil {
+		return nil, err
+	}
 	var status message.NodeStatus
 	if err := json.Unmarshal(reply.Data, &status); err != nil {
-		return drill.LossReport{}, fmt.Errorf("read the status of node %s: %w", n, err)
+		return nil, fmt.Errorf("read the status of node %s: %w", n, err)
 	}
-	return drill.LossReport{Session: status.Incarnation<<32 | status.Boot, Lost: status.Cache.Lost}, nil
+	return &status, nil
 }
+
+// sessionOf returns a number that changes with each start of a node.
+func sessionOf(status *message.NodeStatus) uint64 { return status.Incarnation<<32 | status.Boot }
 
 // awaitEqualReplicas verifies the replicas after healing. It retries until all of them are available, and fails if they differ.
 func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {

@@ -37,6 +37,8 @@ type Cluster struct {
 	Verify func(ctx context.Context) error
 	// Losses asks a node how much cached write data it has lost. It is nil if lease holders do not cache writes.
 	Losses func(ctx context.Context, n message.NodeID) (LossReport, error)
+	// Repairs asks a node for its latest cases of damage. If nil, they are not checked.
+	Repairs func(ctx context.Context, n message.NodeID) (RepairReport, error)
 	// Snapshots is the snapshot service. If nil, the drill takes no snapshots.
 	Snapshots SnapshotStore
 	// Programs starts processes that map shared memory. It is nil if the cluster does not support that.

@@ -61,8 +61,9 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	}
 
 	// Play the script under load, and heal the cluster.
-	finishLosses := r.monitorLosses(ctx) // polls the nodes for cached writes that they have lost
-	knownLiars := r.liars(ctx)           // nodes that were caught lying before the drill
+	finishLosses := r.monitorLosses(ctx)   // polls the nodes for cached writes that they have lost
+	finishRepairs := r.monitorRepairs(ctx) // and for the damage that they have found
+	knownLiars := r.liars(ctx)             // nodes that were caught lying before the drill
 	r.injectFaults(ctx, steps)
 	if r.snaps != nil {
 		r.snaps.diskLosses = r.diskLosses() // they may excuse a missing snapshot
@@ -77,6 +78,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 
 	r.say("reading all data through every node")
 	r.finalCheck(ctx)
+	finishRepairs()
 
 	// Check the recorded history, and then the features that have checks of their own.
 	evidence := r.evidence

@@ -29,6 +29,7 @@ func DrawThresholds(dice *rand.Rand) testcluster.Option {
 		DragonboatTickMS:    draw(700, 5000),
 		JournalBytes:        draw(16<<10, 256<<10),
 
+		ScrubMS:   draw(50, 1000),
 		CompareMS: draw(1, 2000),
 
 		TreeFanout:      draw(4, 12),
