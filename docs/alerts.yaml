@@ -36,6 +36,22 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Some companies have too few live replicas."}
 
+      - alert: DmallocDamageFound
+        expr: sum by (job, instance) (increase(dmalloc_damage_found_total[1h])) > 0
+        labels: {severity: warning}
+        annotations: {summary: "The node at {{ $labels.instance }} has found damage in a replica. Repeated damage on one node means bad hardware."}
+
+      - alert: DmallocRepairStuck
+        expr: sum by (job, instance) (dmalloc_replicas_damaged{stage!="disputed"}) > 0
+        for: 30m
+        labels: {severity: critical}
+        annotations: {summary: "The node at {{ $labels.instance }} has been repairing a damaged replica for 30 minutes."}
+
+      - alert: DmallocOwnersDisagree
+        expr: max by (job) (dmalloc_replicas_damaged{stage="disputed"}) > 0
+        labels: {severity: critical}
+        annotations: {summary: "The owners of a company differ and no majority agrees, so its data is unavailable. `status` says what to do."}
+
       - alert: DmallocNodeRestarting
         expr: changes(dmalloc_boot[30m]) >= 3
         labels: {severity: warning}

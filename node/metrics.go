@@ -55,6 +55,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 	s := n.Status()
 	fmt.Fprintf(w, "dmalloc_election_timeout_seconds %g\n", n.owners.ElectionTimeout().Seconds())
 	writeDetectorMetrics(w, s.Detector)
+	n.stats.Repairs.WritePrometheus(w, s.Repairs)
 
 	if n.cfg.Certs != nil {
 		usable := 1 // 0: expired, or replaced by invalid files
@@ -128,7 +129,9 @@ func writeReplicaMetrics(w io.Writer, r message.ReplicaStatus) {
 // writeRetryWindows writes for how long a company recognizes retries, and idempotency keys.
 func writeRetryWindows(w io.Writer, r *owner.Replica) {
 	var repliesMS, keysMS uint64
-	r.View(func(m owner.Machine) { repliesMS, keysMS = m.RetryWindows() })
+	if r.View(func(m owner.Machine) { repliesMS, keysMS = m.RetryWindows() }) != nil {
+		return // the replica is under repair, and a window of 0 would raise an alert
+	}
 	fmt.Fprintf(w, "dmalloc_company_retry_window_seconds{company=\"%s\"} %g\n", r.ID, float64(repliesMS)/1000)
 	fmt.Fprintf(w, "dmalloc_company_key_window_seconds{company=\"%s\"} %g\n", r.ID, float64(keysMS)/1000)
 }

@@ -128,6 +128,55 @@ tests:
           - {labels: '{alertname="DmallocUnderReplicated", job="dmalloc"}', value: 1}
           - {labels: '{alertname="DmallocNoLeader", job="dmalloc", company="2"}', value: 1}
 
+  - name: damage is repaired between two scrapes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_damage_found_total{job="dmalloc", instance="a", by="read"}', values: 0x4 1x90}
+      - {series: 'dmalloc_damage_found_total{job="dmalloc", instance="a", by="scrub"}', values: 0x95}
+      - {series: 'dmalloc_replicas_damaged{job="dmalloc", instance="a", stage="reloading"}', values: 0x95}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="DmallocDamageFound", job="dmalloc", instance="a"}', value: 1}
+      - expr: *firing
+        eval_time: 70m
+        exp_samples: []
+
+  - name: a repair changes its method, and does not finish
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_replicas_damaged{job="dmalloc", instance="a", stage="reloading"}', values: 1x19 0x20}
+      - {series: 'dmalloc_replicas_damaged{job="dmalloc", instance="a", stage="replacing"}', values: 0x19 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 25m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="DmallocRepairStuck", job="dmalloc", instance="a"}', value: 1}
+
+  - name: no majority of the owners agrees
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_replicas_damaged{job="dmalloc", instance="a", stage="disputed"}', values: 0 1x40}
+      - {series: 'dmalloc_replicas_damaged{job="dmalloc", instance="b", stage="disputed"}', values: 0 1x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 0m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="DmallocOwnersDisagree", job="dmalloc"}', value: 1}
+
   - name: a node crashes again and again
     interval: 1m
     input_series:

@@ -23,7 +23,8 @@ const removed = "(removed)"
 var safeMembers = strings.Fields(`
 	id cluster acks version versions host zone zones address http control signs base limit image tree sha256 undoes slots
 	state detector verdict warnings partial why work kill_costs lacking kind fault date liars.what end_seen_by missing_copies.items discard
-	schedule.to backup.to backup.file tables.name former.name jobs.name counters.name cannot_lose.name columns rows`)
+	schedule.to backup.to backup.file tables.name former.name jobs.name counters.name cannot_lose.name columns rows
+	repairs.what repairs.found_by repairs.stage repairs.text`)
 
 // opaqueMembers hold JSON that came from users, in which even member names and numbers may be data.
 var opaqueMembers = []string{"types", "options", "evidence"}

@@ -18,7 +18,7 @@ import (
 var safeAttributes = strings.Fields(`
 	time level part repeated omitted unsaid version pid exit_status did_you_mean
 	cluster its_cluster node nodes peer member incarnation host address listen http tls caller expires tokens
-	company companies_per_owner_set replica owners leader term generation epoch format from to cause change step active
+	company companies_per_owner_set replica owners leader term generation epoch format from to cause change step active case stage
 	result took queue commit read_index other for down_for
 	table namespace slots job addresses read register registers what session met dropped gone stays
 	snapshot scheduled allocations dir file offset doing disk_full

@@ -41,6 +41,8 @@
 //	HEALTH10 A node is ready only if it counts toward Tolerates in each of its companies. In a healthy cluster, every node that
 //	    answers is ready once it has heard from its leaders.
 //	HEALTH11 Unless a warning says otherwise, the nodes have space for the replicas of any one node, host or zone.
+//	HEALTH12 A replica under repair does not count as a copy, and a dispute makes its company unavailable. A complete repair
+//	    leaves only a warning.
 //
 // A report describes the recent past. A node that replies too late counts as unreachable.
 //

@@ -62,6 +62,7 @@ func Evaluate(v View) Report {
 	ev.warnPartitions()
 	ev.cluster()
 	ev.findUnplaced()
+	ev.findRepairs()
 
 	var needs []need
 	for i := range d.Companies {
@@ -270,6 +271,7 @@ func (ev *evaluator) warn(format string, args ...any) {
 // troubledCompanies groups the companies that are not healthy by their main problem.
 type troubledCompanies struct {
 	held            []message.CompanyID // stopped by the fault `raft hold`
+	disputed        []message.CompanyID // the owners differ, and no majority agrees
 	lost            []message.CompanyID // too few owners serve for a majority
 	split           []message.CompanyID // a majority serves, but its owners cannot reach each other
 	leaderless      []message.CompanyID // unavailable for another reason, such as an election
@@ -287,6 +289,8 @@ func (ev *evaluator) classifyCompanies() (t troubledCompanies) {
 		case slices.Contains(ev.loading, c.ID):
 		case c.Why == Held:
 			t.held = append(t.held, c.ID)
+		case c.Disputed:
+			t.disputed = append(t.disputed, c.ID)
 		case c.State == Unavailable && 2*down >= len(c.Owners):
 			t.lost = append(t.lost, c.ID)
 		case c.State == Unavailable && len(c.CutOff) > 0 && len(c.CutOff)+down == len(c.Owners):
@@ -335,7 +339,7 @@ func (ev *evaluator) verdict(needs []need) {
 	}
 
 	// These problems degrade a cluster even if all of its companies and registers are healthy.
-	faults := slices.Concat(ev.nodeFaults(), ev.expired(), ev.restore(), ev.resizing(), ev.copies())
+	faults := slices.Concat(ev.repairing(), ev.nodeFaults(), ev.expired(), ev.restore(), ev.resizing(), ev.copies())
 	if len(faults) > 0 {
 		r.State = worse(r.State, Degraded)
 		parts = append(parts, faults...)
@@ -352,7 +356,7 @@ func (ev *evaluator) verdict(needs []need) {
 		parts = append(parts, failing...)
 	}
 
-	advice := ev.advice(sets, troubled.lost, len(starting) > 0)
+	advice := ev.advice(sets, troubled, len(starting) > 0)
 	r.Verdict = ev.summary(parts) + advice
 	if faults := DescribeFaults(ev.v.Faults, nil); faults != "" {
 		r.Verdict += "; " + InjectedPrefix + faults
@@ -394,9 +398,8 @@ func (ev *evaluator) healthyVerdict() string {
 	return text
 }
 
-// advice returns the clauses of the verdict that say what the user can do. sets are the alternative sets of nodes to bring back, and
-// lost are the companies without a majority.
-func (ev *evaluator) advice(sets [][]message.NodeID, lost []message.CompanyID, someStarting bool) (text string) {
+// advice returns the clauses of the verdict that say what the user can do. sets are the alternative sets of nodes to bring back.
+func (ev *evaluator) advice(sets [][]message.NodeID, t troubledCompanies, someStarting bool) (text string) {
 	r := &ev.report
 	if len(sets) > 0 {
 		text += "; " + restartAdvice(sets, ev.states, ev.v.Faults)
@@ -407,12 +410,15 @@ func (ev *evaluator) advice(sets [][]message.NodeID, lost []message.CompanyID, s
 		// Without a launcher, a node that has lost its data looks like one that is down.
 		stateUnknown := func(n message.NodeID) bool { return ev.states[n] == unknown }
 		if !someStarting && slices.ContainsFunc(sets[0], stateUnknown) {
-			text += ev.dataLossAdvice(lost)
+			text += ev.dataLossAdvice(t.lost)
 		}
-	} else if r.State == Unavailable && (len(lost) > 0 || r.Registers.Unavailable > 0) {
+	} else if r.State == Unavailable && (len(t.lost) > 0 || r.Registers.Unavailable > 0) {
 		text += "; restarting nodes will not help; see the reason given for each company"
 	}
 
+	if len(t.disputed) > 0 {
+		text += "; " + ev.disputeAdvice(r.Companies[t.disputed[0]])
+	}
 	if dead := ev.died(); len(dead) > 0 && r.State == Degraded {
 		text += "; " + restartAdvice([][]message.NodeID{dead}, ev.states, ev.v.Faults)
 	}
@@ -439,6 +445,9 @@ func (ev *evaluator) unavailableReasons(t troubledCompanies) (parts []string) {
 	r := &ev.report
 	for _, id := range t.held {
 		parts = append(parts, "company "+id.String()+" is held")
+	}
+	if len(t.disputed) > 0 {
+		parts = append(parts, companies(t.disputed)+" owners that differ and no majority that agrees")
 	}
 	if len(t.lost) > 0 {
 		parts = append(parts, companies(t.lost)+" no majority")

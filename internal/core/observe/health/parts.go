@@ -16,6 +16,7 @@ import (
 //	Owners      the voters; an owner that is still joining is not among them
 //	Missing     voters whose node does not answer
 //	Broken      voters whose node answers, but whose replica does not serve
+//	Repairing   voters and joining owners whose replica is out of service because of damage
 //	CatchingUp  serving voters that lag behind the others, and joining owners whose node answers
 //	CutOff      serving voters that cannot reach the leader or, if there is none, a majority
 //
@@ -41,6 +42,10 @@ func (ev *evaluator) company(d *message.Company) (Company, []need) {
 	// Classify each owner as joining, missing, broken or serving.
 	for _, o := range d.Owners {
 		s, ok := ev.answers(o.Node)
+		repair, damaged := OpenRepair(s, d.ID)
+		if ok && damaged && !slices.Contains(c.Repairing, o.Node) { // a node that replaces its replica is listed twice
+			c.Repairing = append(c.Repairing, o.Node)
+		}
 		if o.Joining {
 			if !ok {
 				absent = append(absent, o.Node)
@@ -53,6 +58,12 @@ func (ev *evaluator) company(d *message.Company) (Company, []need) {
 		c.Owners = append(c.Owners, o.Node)
 		if !ok {
 			c.Missing = append(c.Missing, o.Node)
+			continue
+		}
+
+		if damaged {
+			c.Broken = append(c.Broken, o.Node)
+			c.Why = repair.Progress()
 			continue
 		}
 
@@ -80,6 +91,11 @@ func (ev *evaluator) company(d *message.Company) (Company, []need) {
 		}
 		serving[o.Node] = r
 		applied = max(applied, r.Applied)
+	}
+
+	if dispute, disputed := ev.disputeOf(c); disputed {
+		ev.setDisputed(&c, dispute)
+		return c, nil
 	}
 
 	// Find the serving owners that are behind the others.
@@ -210,7 +226,9 @@ func (ev *evaluator) setState(c *Company, servers, absent []message.NodeID) []ne
 		}
 		c.Why = why
 		if n.k > len(n.of) { // even all missing owners together would be too few
-			c.Why += "; reviving the unreachable owners will not be enough; check the logs of " + nodes(c.Broken)
+			if !c.awaitsRepair() {
+				c.Why += "; reviving the unreachable owners will not be enough; check the logs of " + nodes(c.Broken)
+			}
 			return nil
 		}
 		c.Revive, _ = ev.cachedSearch([]need{n})

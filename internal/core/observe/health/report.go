@@ -84,6 +84,8 @@ type Report struct {
 	Certificates []Expiry `json:"certificates,omitempty"`
 	// Backup is nil if no snapshots are scheduled. Warnings mentions its failures, too.
 	Backup *Backup `json:"backup,omitempty"`
+	// Repairs are the cases of damage that are open or recent, oldest first. Warnings mentions each node's latest, too.
+	Repairs []Repair `json:"repairs,omitempty"`
 
 	headline  string   // see Headline
 	echoes    []string // see OtherWarnings
@@ -163,6 +165,10 @@ type Company struct {
 	Leader     *message.NodeID    `json:"leader"`
 	Revive     [][]message.NodeID `json:"revive"` // the smallest sets that restore this company
 	Why        string             `json:"why"`
+	// Repairing lists the owners whose replicas are damaged or disputed. Those that vote are also in Broken.
+	Repairing []message.NodeID `json:"repairing,omitempty"`
+	// Disputed is set if the owners differ, and no majority of them agrees.
+	Disputed bool `json:"disputed,omitempty"`
 }
 
 // Registers is the health of the registers, counted in shards.

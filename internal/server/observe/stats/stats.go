@@ -95,6 +95,8 @@ type Stats struct {
 	Settled      atomic.Uint64 // abandoned transactions that this node resolved
 	MovesDone    atomic.Uint64 // replica moves that this node completed
 	MovesPlanned atomic.Uint64 // replica moves that this node planned as the directory's leader
+
+	Repairs Repairs // of damaged replicas
 }
 
 // New returns empty metrics.

@@ -54,6 +54,11 @@ var Help = map[string]string{
 	"dmalloc_replicas_moved_total":         "Replica moves carried out by this node.",
 	"dmalloc_transactions_settled_total":   "Multi-company allocations that this node resolved because their client had disappeared.",
 
+	// Damage in replicas.
+	"dmalloc_damage_found_total": "Cases of damage in this node's replicas, by what found them: read, write, snapshot, scrub (the periodic check) or comparison (with other owners).",
+	"dmalloc_repairs_total":      "Damaged replicas that this node has repaired, by method: reloaded (from its own files) or replaced (by a copy from the other owners).",
+	"dmalloc_replicas_damaged":   "Replicas on this node that are out of service, by stage: reloading, replacing, unrepaired (no intact copy is within reach) or disputed (the owners differ, and no majority agrees).",
+
 	// Memory.
 	"dmalloc_memory_bytes":             "Memory used by the node, by component.",
 	"dmalloc_memory_cache_limit_bytes": "Memory limit for the cache of leased pages.",
