@@ -223,6 +223,7 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 		f.copies = append(f.copies, c)
 	}
 
+	b.dropIfDamaged(c)
 	if c.state == nil && it.rev != 0 {
 		c.state = &State{Rev: it.rev} // if a check confirms the watcher's rev, the document need not be read
 	}
@@ -446,12 +447,22 @@ func (b *Board) account(c *Copy) {
 				b.forget(old)
 				continue
 			}
-
-			// A watched copy gives up only its content. Its rev and hash still show whether a watcher is up to date.
-			old.state = &State{Rev: old.state.Rev, Gone: old.state.Gone, Hash: old.state.Hash}
-			old.history = nil
-			b.updateLRU(old)
+			b.dropContent(old)
 		}
+	}
+}
+
+// dropContent makes a copy give up its content. Its rev and hash still show whether a watcher is up to date.
+func (b *Board) dropContent(c *Copy) {
+	c.state = &State{Rev: c.state.Rev, Gone: c.state.Gone, Hash: c.state.Hash}
+	c.history = nil
+	b.updateLRU(c)
+}
+
+// dropIfDamaged drops the content of a copy if it is damaged, so that the document is read again when it is needed (WATCH8).
+func (b *Board) dropIfDamaged(c *Copy) {
+	if c.state.damaged() {
+		b.dropContent(c)
 	}
 }
 

@@ -26,6 +26,8 @@
 //	WATCH5  A slow watcher has one pending event per document, the newest, and delays no other watcher.
 //	WATCH6  Copies use at most Limit bytes. Unwatched copies are evicted first, oldest first.
 //	WATCH7  With a custom pager, a watcher's first fresh state was read or revalidated after the pager had supplied the document.
+//	WATCH8  A copy may rest for months on a node that serves browsers. Its content is therefore checked before a new watcher gets
+//	    it, and before a change is derived from it. Damaged content is read again.
 //
 // A Board is not safe for concurrent use. Next: watch.go of package client/documents, which drives it.
 package watch

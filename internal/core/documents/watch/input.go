@@ -205,6 +205,7 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 		// A removal has no rev of its own. It gets one below r.Index, because the same entry may create the document again.
 		next = &State{Rev: max(r.Before, r.Index-1), Gone: true}
 	case r.Edit != nil:
+		b.dropIfDamaged(c)
 		next = c.state.merged(r)
 	}
 	if next == nil { // it has to be read
@@ -223,6 +224,7 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 
 // setState replaces the state of c, and queues its watchers.
 func (b *Board) setState(c *Copy, next *State) {
+	b.dropIfDamaged(c)
 	if old := c.state; old != nil && old.Stored != nil && len(c.items) > 0 {
 		old.Memo = nil
 		c.history = append(c.history, old)

@@ -2,6 +2,7 @@ package watch
 
 import (
 	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -14,6 +15,8 @@ type State struct {
 	// Memo caches a value that the caller derives from the state once for all watchers. It is dropped when all of them have the
 	// state.
 	Memo any
+
+	sum uint32 // of Stored (WATCH8)
 }
 
 // Missing returns the state of a document that did not exist as of log entry index. newest is the highest version in its company.
@@ -25,7 +28,7 @@ func Read(version uint64, stored []byte) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &State{Rev: version, Hash: document.Hash(&d.Document), Stored: stored}, nil
+	return &State{Rev: version, Hash: document.Hash(&d.Document), Stored: stored, sum: integrity.Sum(stored)}, nil
 }
 
 // merged returns the state after the edit in the feed's row r, or nil if it cannot be computed from s. s may be nil. The edit
@@ -53,8 +56,11 @@ func (s *State) merged(r *message.FeedRow) *State {
 	if err != nil {
 		return nil
 	}
-	return &State{Rev: r.Version, Hash: outcome.Hash, Stored: next}
+	return &State{Rev: r.Version, Hash: outcome.Hash, Stored: next, sum: integrity.Sum(next)}
 }
+
+// damaged reports whether a bit of the content has flipped. s may be nil.
+func (s *State) damaged() bool { return s != nil && s.Stored != nil && integrity.Sum(s.Stored) != s.sum }
 
 // equal reports whether two states have the same content. It does not rely on the hashes, which could collide.
 func (s *State) equal(other *State) bool {
