@@ -12,19 +12,12 @@ import (
 // verify checks the cached documents that q refers to. It returns false if that has discarded the cache.
 func (c *cache) verify(q *request) bool {
 	return c.guard(func() {
-		if q.m.Op == message.GET {
-			c.verifyDocument(q.m.Data)
-		}
 		for i := range q.items {
-			c.verifyDocument(q.items[i].Key)
+			if evicted := c.set.Verify(q.items[i].Key); evicted {
+				c.s.host.Log().Error(integrity.DamagedCopy, "copy", "a live document", "company", c.r.ID, "action", "loaded it again")
+			}
 		}
 	})
-}
-
-func (c *cache) verifyDocument(key []byte) {
-	if evicted := c.set.Verify(key); evicted {
-		c.s.host.Log().Error(integrity.DamagedCopy, "copy", "a live document", "company", c.r.ID, "action", "loaded it again")
-	}
 }
 
 // guard calls f, which uses c.set. If f meets a damaged dirty document, guard discards the cache and returns false.

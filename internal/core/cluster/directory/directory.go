@@ -11,7 +11,6 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/company/ordered"
-	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -66,9 +65,10 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	}
 	s.index = index
 
-	s.sums.counters = s.sumCounters()
 	if s.d != before {
-		s.sums.value = integrity.DeepSum(s.d)
+		s.seal()
+	} else {
+		s.sums.counters = s.sumCounters()
 	}
 	return out
 }
@@ -267,7 +267,6 @@ func boot(n *message.Node, req message.Node) company.Result {
 
 // Read answers DIRECTORY and NAMES.
 func (s *State) Read(m *message.Message) *message.Message {
-	checkValue(s.d, s.sums.value)
 	if m.Op == message.NAMES {
 		return s.readNames(m)
 	}
@@ -275,8 +274,9 @@ func (s *State) Read(m *message.Message) *message.Message {
 		return m.Answer(message.Unsupported, fmt.Sprintf("the directory does not support %s as a read operation", m.Op))
 	}
 	answer := m.Answer(message.Done, "")
-	answer.Epoch = s.d.Epoch
-	answer.Data = message.JSON(s.d)
+	d := s.Current()
+	answer.Epoch = d.Epoch
+	answer.Data = message.JSON(d)
 	return answer
 }
 

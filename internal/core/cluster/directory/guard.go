@@ -15,10 +15,27 @@ import (
 type sums struct {
 	value    uint64 // of the directory value
 	counters uint32 // see State.sumCounters
+	// forNames is the little that a reply to NAMES takes from the value. A check of all of it would take longer than the lookup.
+	forNames message.NamesReply
 }
 
-// seal computes the checksums of a new state.
-func (s *State) seal() { s.sums = sums{value: integrity.DeepSum(s.d), counters: s.sumCounters()} }
+// seal computes the checksums of a state that is new, or has a new directory value.
+func (s *State) seal() {
+	s.sums = sums{value: integrity.DeepSum(s.d), counters: s.sumCounters(), forNames: namesReply(s.d)}
+}
+
+func namesReply(d *message.Directory) message.NamesReply {
+	return message.NamesReply{Generations: d.Generations(), Reindexing: d.Reindexing()}
+}
+
+// checkedNamesReply returns what a reply to NAMES says about the directory value.
+func (s *State) checkedNamesReply() message.NamesReply {
+	reply := namesReply(s.d)
+	if reply != s.sums.forNames {
+		integrity.Fail("the directory's list of companies")
+	}
+	return reply
+}
 
 // sumCounters returns the checksum of the fences, and of all numbers outside the directory value that affect results.
 func (s *State) sumCounters() uint32 {
@@ -33,6 +50,7 @@ func (s *State) sumCounters() uint32 {
 // checkSums calls integrity.Fail if the directory value or a counter is damaged.
 func (s *State) checkSums() {
 	checkValue(s.d, s.sums.value)
+	s.checkedNamesReply()
 	if s.sumCounters() != s.sums.counters {
 		integrity.Fail("the directory's counters")
 	}
@@ -81,6 +99,7 @@ func (s *Snapshot) check() {
 const (
 	scrubValue = iota
 	scrubReplies
+	scrubEvicted
 	scrubNames
 	scrubParts
 )
@@ -94,6 +113,8 @@ func (s *State) Scrub(at *company.ScrubPosition, bytes int) (done bool) {
 		done = true
 	case scrubReplies:
 		at.Number, done = s.dedup.scrub(at.Number, bytes)
+	case scrubEvicted:
+		at.Number, done = s.dedup.evicted.Scrub(at.Number, bytes/bytesPerTombstone)
 	case scrubNames:
 		at.Item, done = ordered.Scrub(s.names.entries, at.Item, bytes/bytesPerName)
 	}
@@ -104,8 +125,11 @@ func (s *State) Scrub(at *company.ScrubPosition, bytes int) (done bool) {
 	return at.Part >= scrubParts
 }
 
-// bytesPerReply is roughly the memory of a stored reply, without its text and data.
-const bytesPerReply = 200
+// These are roughly the memory of a stored reply without its text and data, and of the trace of an evicted one.
+const (
+	bytesPerReply     = 200
+	bytesPerTombstone = 64
+)
 
 // scrub checks the replies from a position in x.Answers on, and that the index leads to them. Evictions between two calls make it
 // skip some replies, which are then checked by their next use or by the next pass.
@@ -123,15 +147,16 @@ func (x *dedup) scrub(from uint64, bytes int) (next uint64, done bool) {
 }
 
 // Flip injects damage: it flips a bit of the address of a name, or of a company's capacity if there are no names. The seed
-// chooses the bit. Flip needs exclusive access to the state, but leaves alone the memory that snapshots and readers share.
-func (s *State) Flip(seed uint64) {
+// chooses the bit. Its results are those of company.Company.Flip. It needs exclusive access to the state, but leaves alone the
+// memory that snapshots and readers share.
+func (s *State) Flip(seed uint64) (what string, address message.Addr, ok bool) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	bit := uint64(1) << random.IntN(64)
 	count := s.names.entries.Len()
 	if count == 0 {
 		s.d = s.d.Clone()
 		s.d.Companies[random.IntN(len(s.d.Companies))].Capacity ^= bit
-		return
+		return "the list of companies", 0, true
 	}
 
 	var victim message.Name
@@ -141,6 +166,8 @@ func (s *State) Flip(seed uint64) {
 		skip--
 		return skip >= 0
 	})
+	address = victim.Address
 	victim.Address ^= message.Addr(bit)
 	ordered.Tamper(s.names.entries, victim)
+	return "the name of an allocation", address, true
 }

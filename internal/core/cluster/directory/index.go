@@ -162,7 +162,7 @@ func (s *State) readNames(m *message.Message) *message.Message {
 	}
 	a := m.Answer(message.Done, "")
 	a.Data = message.EncodeNames(s.names.list(from, int(limit)))
-	message.Set(a, message.NamesReply{Generations: s.d.Generations(), Reindexing: s.d.Reindexing()})
+	message.Set(a, s.checkedNamesReply())
 	return a
 }
 
