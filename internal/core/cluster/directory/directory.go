@@ -54,6 +54,11 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	}
 
 	for i, m := range b.Messages {
+		if m.Op == message.COMPARE { // it only marks a place in the log
+			out.Compare = true
+			out.Results[i].Index = index
+			continue
+		}
 		out.Results[i] = s.applyOnce(index, m, func() company.Result { // a retry gets its stored reply, without this call
 			result := s.execute(m)
 			result.Index = index

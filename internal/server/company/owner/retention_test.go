@@ -327,3 +327,19 @@ func TestSnapshotWaitsForTheEndOfABulkDeletion(t *testing.T) {
 		t.Error("the old snapshot is kept after the deletion")
 	}
 }
+
+// A snapshot that the other owners have not confirmed leaves the log as it is, so the next one must still be due.
+func TestAbandonedSnapshotStaysDue(t *testing.T) {
+	var r retention
+	now := time.Now()
+	r.add(minLog, now)
+	r.begin(0, now)
+	r.add(1, now)
+	if r.dueWhenIdle(0) {
+		t.Fatal("a snapshot is due while another is running")
+	}
+	r.abandon()
+	if !r.dueWhenIdle(0) || r.bytes != minLog+1 || r.entries != 2 {
+		t.Errorf("after an abandoned snapshot, the log counts %d bytes in %d entries", r.bytes, r.entries)
+	}
+}
