@@ -15,7 +15,7 @@ const word = int(unsafe.Sizeof(uintptr(0)))
 // paths in skip, and all that only they refer to.
 func Regions(root any, skip ...string) iter.Seq[Region] {
 	return func(yield func(Region) bool) {
-		w := &walker{yield: yield, skip: skip, seen: map[object]bool{}, paths: map[reflect.Type]string{}}
+		w := &walker{yield: yield, skip: skip, seen: map[object]bool{}, structs: map[reflect.Type]*layout{}}
 		w.referent("", reflect.ValueOf(root))
 	}
 }
@@ -30,7 +30,15 @@ type walker struct {
 	stopped bool
 	skip    []string
 	seen    map[object]bool
-	paths   map[reflect.Type]string // the structs that the walk is inside of
+	structs map[reflect.Type]*layout
+}
+
+// layout caches the fields of a struct type, because a state can have millions of one type.
+type layout struct {
+	fields []reflect.StructField
+	path   string   // of the struct that was entered last
+	paths  []string // of that struct's fields
+	inside bool     // the walk is inside a struct of this type
 }
 
 // place is where a value is. All but the Kind and the Size of its first region are thus known.
@@ -63,12 +71,24 @@ func (w *walker) value(p place) {
 		return
 	}
 
+	switch kind := p.Type.Kind(); {
+	case isNumber(p.Type):
+		w.emit(p, Data, 0, int(p.Type.Size()))
+	case kind == reflect.Struct:
+		w.fields(p)
+	case kind == reflect.Array:
+		w.elements(p, p.Type.Elem(), p.Type.Len())
+	default:
+		w.reference(p)
+	}
+}
+
+func isNumber(t reflect.Type) bool { return t.Kind() <= reflect.Complex128 }
+
+// reference walks a value that refers to other memory, and then that memory.
+func (w *walker) reference(p place) {
 	v := reflect.NewAt(p.Type, p.start).Elem() // unlike the value of an unexported field, this one has no restrictions
 	switch v.Kind() {
-	case reflect.Struct:
-		w.fields(p)
-	case reflect.Array:
-		w.elements(p, p.Type.Elem(), v.Len())
 	case reflect.Pointer:
 		w.emit(p, Pointer, 0, word)
 		w.referent(p.Path, v)
@@ -98,31 +118,44 @@ func (w *walker) value(p place) {
 		}
 	case reflect.Func, reflect.Chan, reflect.UnsafePointer:
 		w.emit(p, Pointer, 0, word)
-	default:
-		w.emit(p, Data, 0, int(p.Type.Size()))
 	}
 }
 
 func (w *walker) fields(p place) {
-	if first, recursive := w.paths[p.Type]; recursive {
-		p.Path = first
-	} else {
-		w.paths[p.Type] = p.Path
-		defer delete(w.paths, p.Type)
+	l := w.structs[p.Type]
+	if l == nil {
+		l = &layout{fields: slices.Collect(p.Type.Fields())}
+		w.structs[p.Type] = l
 	}
+	if !l.inside { // otherwise the structure is recursive, and keeps its path
+		l.enter(p.Path)
+		defer func() { l.inside = false }()
+	}
+	p.Path = l.path
 
 	end := 0 // of the previous field
-	for f := range p.Type.Fields() {
+	for i, f := range l.fields {
 		w.emit(p, Unused, end, int(f.Offset)-end)
-		w.value(place{Path: p.Path + "." + f.Name, Type: f.Type, start: unsafe.Add(p.start, f.Offset), entry: p.entry})
+		w.value(place{Path: l.paths[i], Type: f.Type, start: unsafe.Add(p.start, f.Offset), entry: p.entry})
 		end = int(f.Offset + f.Type.Size())
 	}
 	w.emit(p, Unused, end, int(p.Type.Size())-end)
 }
 
+func (l *layout) enter(path string) {
+	l.inside = true
+	if l.paths != nil && l.path == path {
+		return
+	}
+	l.path, l.paths = path, nil
+	for _, f := range l.fields {
+		l.paths = append(l.paths, path+"."+f.Name)
+	}
+}
+
 // elements walks an array of n elements of type t.
 func (w *walker) elements(array place, t reflect.Type, n int) {
-	if isNumber := t.Kind() <= reflect.Complex128; isNumber {
+	if isNumber(t) {
 		w.emit(array, Data, 0, n*int(t.Size()))
 		return
 	}
