@@ -1,7 +1,6 @@
 package company
 
 import (
-	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 
@@ -69,16 +68,13 @@ func (c *Company) checkCaller(caller message.Caller, a message.Addr, n uint64) (
 		return nil
 	}
 
-	// Walk backward from the last byte of the range, until a mapping ends before the range begins.
-	last := &message.Mapping{Address: a + message.Addr(n) - 1}
-	ordered.DescendFrom(c.maps, last, func(x *message.Mapping) bool {
-		overlaps := x.Address+message.Addr(x.Size) > a
-		if overlaps && !x.Admits(caller) {
+	c.maps.Overlapping(a, n, func(x *message.Mapping) bool {
+		if !x.Admits(caller) {
 			refused = new(refuse(message.Forbidden, "the allocation at %s is the memory of a program that runs with --threads; nothing was read or changed; "+
 				"access it as an admin or, in a cluster without tokens and certificates, as the Unix user who started the program",
 				x.Address))
 		}
-		return overlaps && refused == nil
+		return refused == nil
 	})
 	return refused
 }

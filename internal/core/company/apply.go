@@ -225,6 +225,7 @@ func (c *Company) Apply(index uint64, b *message.Batch) Applied {
 
 // ApplyTo applies one Raft entry and reports its effects in a, whose memory it reuses. It retains neither a nor the messages.
 func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
+	c.CheckFields()
 	if plantedShort { // an injected bug, whose snapshots use the state from before the entry
 		c.keepBefore()
 	}
@@ -256,6 +257,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 		e.serial = 0
 		c.applyOnce(e, m, &a.Results[i])
 	}
+	c.sealFields()
 }
 
 // refusedBeforeSnapshot replaces the text of a stored refusal that came from a heap snapshot, which omits it (COMPANY7).

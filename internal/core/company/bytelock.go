@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -115,10 +116,25 @@ func (c *Company) markBytesInDoubt(a *message.Message, off, n uint64, limit int)
 type byteRange struct {
 	off, n  uint64
 	changes bool
+	sum     uint32 // of the other fields
+}
+
+func (p *preparedTxn) addRange(s byteRange) {
+	s.sum = s.checksum()
+	p.ranges = append(p.ranges, s)
+}
+
+func (p *preparedTxn) checkRanges() {
+	for _, s := range p.ranges {
+		if s.sum != s.checksum() {
+			integrity.Fail(ofTransactions)
+		}
+	}
 }
 
 // conflicts reports whether p locks any of n bytes at off. A change conflicts with every lock, a read only with p's changes.
 func (p *preparedTxn) conflicts(off, n uint64, change bool) bool {
+	p.checkRanges()
 	return slices.ContainsFunc(p.ranges, func(s byteRange) bool {
 		overlaps := s.off < off+n && off < s.off+s.n
 		return overlaps && (change || s.changes)

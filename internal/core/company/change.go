@@ -515,7 +515,7 @@ func (c *Company) lock(p *preparedTxn, items []message.Item) {
 		if x.Length() == 0 {
 			c.lockKey(p, x)
 		} else {
-			p.ranges = append(p.ranges, byteRange{off: c.off(x.Address), n: x.Length(), changes: x.Changes()})
+			p.addRange(byteRange{off: c.off(x.Address), n: x.Length(), changes: x.Changes()})
 			first, pages := c.lockedPages(x)
 			for page := first; page < first+pages; page++ {
 				c.pageLocks.ReplaceOrInsert(pageLock{page, p})

@@ -2,8 +2,11 @@ package company
 
 import (
 	"container/list"
+	"encoding/binary"
 
 	"dmalloc/internal/core/company/evicted"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -41,13 +44,66 @@ type client struct {
 	since evicted.Horizon
 	// attempt is what the client's tombstone will hold. noteAttempt sets it.
 	attempt message.Attempt
+
+	sum uint32 // of the other fields, except w
 }
+
+func (c *client) checksum() uint32 {
+	h := integrity.Hash(0).ID(c.id).Word(c.lastSeen).Word(uint64(c.since))
+	return h.Word(c.attempt.Key).Word(uint64(c.attempt.ID)<<32 | uint64(c.attempt.Age)).Sum()
+}
+
+func (c *client) seal() { c.sum = c.checksum() }
+
+// check checks the client and its window. Each reply is checked when it is used.
+func (c *client) check() {
+	if c.sum != c.checksum() || c.w.sum != c.w.checksum() {
+		integrity.Fail(ofReplies)
+	}
+}
+
+// clientAt checks and returns the client at a place in clients.lru.
+func clientAt(e *list.Element) *client {
+	c := e.Value.(*client)
+	c.check()
+	return c
+}
+
+// clientRef is an item of the index of clients. The index is no map, because a map would miss an ID with a flipped bit without
+// notice, and that client's retries would be applied again.
+type clientRef struct {
+	id    message.ClientID
+	place *list.Element
+}
+
+// clientLess is some order of the IDs. No result depends on which.
+func clientLess(a, b clientRef) bool {
+	le := binary.LittleEndian
+	if x, y := le.Uint64(a.id[:]), le.Uint64(b.id[:]); x != y {
+		return x < y
+	}
+	return le.Uint64(a.id[8:]) < le.Uint64(b.id[8:])
+}
+
+func (r clientRef) checksum() uint32 { return integrity.Hash(0).ID(r.id).Sum() }
 
 // replyWindow holds a client's stored replies. It is copied on write: one with an older gen is shared with a snapshot.
 type replyWindow struct {
 	gen     uint64 // clients.gen when the window was created
 	low     uint64 // the client has acknowledged all replies below this sequence number
 	replies replyList
+	sum     uint32 // of the numbers above, and the bounds of replies
+}
+
+func (w *replyWindow) checksum() uint32 {
+	list := &w.replies
+	return integrity.Hash(0).Word(w.gen).Word(w.low).Word(uint64(list.head)).Word(uint64(len(list.buf))).Word(uint64(cap(list.buf))).Sum()
+}
+
+// seal updates the checksum after a change, and returns w.
+func (w *replyWindow) seal() *replyWindow {
+	w.sum = w.checksum()
+	return w
 }
 
 // covers reports whether a reply to request seq may be stored in the window: COMPANY6.
@@ -55,10 +111,10 @@ func (w *replyWindow) covers(seq uint64) bool { return seq >= w.low && seq-w.low
 
 // clients is the deduplication table.
 type clients struct {
-	gen        uint64                             // counts the snapshots, to tell which windows they share
-	byID       map[message.ClientID]*list.Element // of *client
-	lru        *list.List                         // least recently used first
-	replyCount int                                // over all clients
+	gen        uint64 // counts the snapshots, to tell which windows they share
+	byID       ordered.Tree[clientRef]
+	lru        *list.List // of *client, least recently used first
+	replyCount int        // over all clients
 
 	// localTexts is set once an entry with rules.localTexts was applied. Raft snapshots record it in their version.
 	localTexts bool
@@ -73,7 +129,24 @@ type clients struct {
 
 func newClients(limit int) clients {
 	// Until the first entry, the weight is the largest, so that loading a snapshot evicts nothing.
-	return clients{byID: map[message.ClientID]*list.Element{}, lru: list.New(), limit: limit, weight: message.MaxWeight}
+	byID := ordered.NewChecked(ofReplies, clientLess, clientRef.checksum)
+	return clients{byID: byID, lru: list.New(), limit: limit, weight: message.MaxWeight}
+}
+
+// len returns the number of clients.
+func (s *clients) len() int {
+	if s.lru.Len() != s.byID.Len() {
+		integrity.Fail(ofReplies)
+	}
+	return s.lru.Len()
+}
+
+// find returns a client, or nil.
+func (s *clients) find(id message.ClientID) *client {
+	if ref, ok := s.byID.Get(clientRef{id: id}); ok {
+		return clientAt(ref.place)
+	}
+	return nil
 }
 
 // setWeight sets the factor for the limits on clients, replies and tombstones. If it falls, the table stops growing, and shrinks
@@ -85,21 +158,25 @@ func (s *clients) setWeight(weight int) {
 
 // touch marks a client as most recently used, adding it if necessary, and returns its window for writing.
 func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
-	e, ok := s.byID[id]
+	ref, ok := s.byID.Get(clientRef{id: id})
 	if !ok {
-		full := len(s.byID) >= s.weight*MaxClients || (s.keepsHistory && len(s.byID) >= s.weight*s.limit)
+		full := s.len() >= s.weight*MaxClients || (s.keepsHistory && s.len() >= s.weight*s.limit)
 		if full {
 			s.evict(s.lru.Front(), clock)
 		}
-		e = s.lru.PushBack(&client{id: id, w: &replyWindow{gen: s.gen}, since: s.evicted.Replies})
-		s.byID[id] = e
+		c := &client{id: id, w: (&replyWindow{gen: s.gen}).seal(), since: s.evicted.Replies}
+		c.seal()
+		ref = clientRef{id, s.lru.PushBack(c)}
+		s.byID.ReplaceOrInsert(ref)
 	}
 
-	s.lru.MoveToBack(e)
-	c := e.Value.(*client)
+	s.lru.MoveToBack(ref.place)
+	c := clientAt(ref.place)
 	c.lastSeen = clock
+	c.seal()
 	if c.w.gen != s.gen { // a snapshot shares the window, so copy it
 		c.w = &replyWindow{gen: s.gen, low: c.w.low, replies: c.w.replies.clone()}
+		c.w.seal()
 	}
 	return c.w
 }
@@ -111,6 +188,7 @@ func (s *clients) advanceLow(w *replyWindow, low uint64) {
 	}
 	s.replyCount -= w.replies.drop(low)
 	w.low = low
+	w.seal()
 }
 
 // noteAttempt records the Attempt of a request that is about to be applied, for the client that was touched last.
@@ -126,16 +204,18 @@ func (s *clients) noteAttempt(a message.Attempt) {
 	if s.byClient && c.attempt.ID == 0 {
 		c.attempt.ID = a.ID
 	}
+	c.seal()
 }
 
 // store stores a reply for the client that was touched last.
 func (s *clients) store(w *replyWindow, a storedReply) {
 	before := w.replies.len()
 	w.replies.put(a)
+	w.seal()
 	s.replyCount += w.replies.len() - before
 
 	// Evict the least recently used clients, but never the one that was just touched. Its lastSeen is the present clock.
-	for s.replyCount > s.weight*MaxStoredReplies && s.lru.Len() > 1 {
+	for s.replyCount > s.weight*MaxStoredReplies && s.len() > 1 {
 		s.evict(s.lru.Front(), s.lru.Back().Value.(*client).lastSeen)
 	}
 }
@@ -151,15 +231,16 @@ func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 
 	// Refuses compares the request's age with the horizon, and looks for a tombstone of its key. MayHaveLost covers recoveries.
 	since := s.evicted.Replies
-	if e := s.byID[m.Client]; e != nil {
-		since = e.Value.(*client).since
+	if c := s.find(m.Client); c != nil {
+		since = c.since
 	}
 	return s.evicted.Refuses(m.Attempt, since, clock) || s.evicted.MayHaveLost(m, clock)
 }
 
 // evict removes a client and its replies. From format 7 on, it records the eviction so that late retries can be refused.
 func (s *clients) evict(e *list.Element, clock uint64) {
-	c := s.lru.Remove(e).(*client)
+	c := clientAt(e)
+	s.lru.Remove(e)
 	// A client whose Attempt is unknown may be using an idempotency key, and retry much later, if it has never acknowledged a reply
 	// (low is still 1, the first sequence number). So its client ID gets the tombstone, which refuses that retry (EVICTED6).
 	if s.byClient && c.attempt == (message.Attempt{}) && c.w.low == 1 {
@@ -170,12 +251,12 @@ func (s *clients) evict(e *list.Element, clock uint64) {
 	}
 
 	s.replyCount -= c.w.replies.len()
-	delete(s.byID, c.id)
+	s.byID.Delete(clientRef{id: c.id})
 }
 
 // expire evicts the clients that have been idle for longer than retention, and removes the tombstones that are as old.
 func (s *clients) expire(clock uint64) {
-	for e := s.lru.Front(); e != nil && clock-e.Value.(*client).lastSeen > retention; e = s.lru.Front() {
+	for e := s.lru.Front(); e != nil && clock-clientAt(e).lastSeen > retention; e = s.lru.Front() {
 		s.evict(e, clock)
 	}
 	s.evicted.Expire(clock)
@@ -188,7 +269,7 @@ func (s *clients) snapshot() []client {
 }
 
 func (s *clients) list() []client {
-	all := make([]client, 0, s.lru.Len())
+	all := make([]client, 0, s.len())
 	for e := s.lru.Front(); e != nil; e = e.Next() {
 		all = append(all, *e.Value.(*client))
 	}
@@ -197,8 +278,8 @@ func (s *clients) list() []client {
 
 // HasReply reports whether m is a retry whose reply is stored.
 func (c *Company) HasReply(m *message.Message) (stored bool) {
-	if e := c.clients.byID[m.Client]; e != nil {
-		_, stored = e.Value.(*client).w.replies.find(m.Seq)
+	if known := c.clients.find(m.Client); known != nil {
+		_, stored = known.w.replies.find(m.Seq)
 	}
 	return stored
 }

@@ -119,6 +119,8 @@ func TestCompaction(t *testing.T) {
 			}
 			if x.dice.IntN(2) == 0 { // as after a restore into a smaller cluster
 				x.leader.cfg.Capacity, x.replica.cfg.Capacity = arenaSize, arenaSize
+				x.leader.sealFields()
+				x.replica.sealFields()
 			}
 			for round := range uint64(2) {
 				for i, key := range keys {

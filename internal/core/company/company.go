@@ -75,13 +75,13 @@ type Company struct {
 	linksByTxn ordered.Tree[*txnLink] // the same links, by transaction
 	pages      *pagestore.Store       // the bytes of allocations and values
 	leases     *leases.Table
-	maps       ordered.Tree[*message.Mapping] // the mappings, by address; the values are immutable
-	runs       ordered.Tree[*run]             // by node and number
-	settled    ordered.Tree[settledSession]   // for each node, the latest session that may have no more runs
-	lastRun    uint64                         // the highest run number issued
-	lastSerial uint64                         // the highest serial issued (serial.go)
-	clients    clients                        // stored replies, for deduplication
-	ended      endedTxns                      // the transactions that have ended, so that a late step is refused (COMPANY5)
+	maps       mapTable
+	runs       ordered.Tree[*run]           // by node and number
+	settled    ordered.Tree[settledSession] // for each node, the latest session that may have no more runs
+	lastRun    uint64                       // the highest run number issued
+	lastSerial uint64                       // the highest serial issued (serial.go)
+	clients    clients                      // stored replies, for deduplication
+	ended      endedTxns                    // the transactions that have ended, so that a late step is refused (COMPANY5)
 	leader     leaderInfo
 	freeze     writeFreeze                // the write freeze for a heap snapshot
 	tags       tags                       // the names of allocations (tag.go)
@@ -90,7 +90,6 @@ type Company struct {
 	prepared   ordered.Tree[*preparedTxn] // prepared here and not yet committed or aborted
 	pageLocks  ordered.Tree[pageLock]     // the pages that those transactions check or change
 	decided    ordered.Tree[*decision]    // committed here, at their home, and not yet finished
-	receipts   receiptTree                // Merkle tree of the changes that have a receipt
 	customAcks bool                       // some allocation has had its own acks setting
 
 	used     uint64 // requested bytes that are backed here
@@ -100,6 +99,9 @@ type Company struct {
 	defect   error  // the first invariant violation that an operation met; Verify reports it
 
 	lastOperation heapmap.Change // only for display; snapshots omit it
+
+	fieldsSum uint32      // the checksum of all fields above (guard.go)
+	receipts  receiptTree // Merkle tree of the changes that have a receipt; large, so it has its own checksum
 }
 
 // leaderInfo is what the TERM entry with the highest term has recorded.
@@ -113,27 +115,30 @@ type leaderInfo struct {
 func New(cfg Config) *Company {
 	cfg = cfg.WithDefaults()
 	thresholds := cmp.Or(cfg.Thresholds, new(message.Thresholds))
-	return &Company{
+	c := &Company{
 		cfg:        cfg,
 		thresholds: *thresholds,
 		space:      block.New(cfg.firstAddr(), cfg.Limit),
-		records:    ordered.New(recordLess),
-		links:      ordered.New(linkAddrLess),
-		linksByTxn: ordered.New(linkTxnLess),
+		records:    ordered.NewChecked(ofRecords, recordLess, record.checksum),
+		links:      ordered.NewChecked(ofRecords, linkAddrLess, (*txnLink).checksum),
+		linksByTxn: ordered.NewChecked(ofRecords, linkTxnLess, (*txnLink).checksum),
 		pages:      pagestore.New(cfg.Base, cfg.Arena),
 		leases:     leases.New(),
 		maps:       newMaps(),
-		runs:       ordered.New(runLess),
-		settled:    ordered.New(settledLess),
+		runs:       ordered.NewChecked(ofRuns, runLess, (*run).checksum),
+		settled:    ordered.NewChecked(ofRuns, settledLess, settledSession.checksum),
 		clients:    newClients(cmp.Or(thresholds.RetryRecords, MaxClients)),
 		ended:      newEnded(),
 		leader:     leaderInfo{node: message.NoNode},
 		tags:       newTags(),
 		tables:     newTables(cfg, keytree.New(thresholds.TreeFanout, thresholds.KeyChunkBytes)),
-		prepared:   ordered.New(preparedLess),
-		pageLocks:  ordered.New(pageLockLess),
-		decided:    ordered.New(decisionLess),
+		prepared:   ordered.NewChecked(ofTransactions, preparedLess, (*preparedTxn).checksum),
+		pageLocks:  ordered.NewChecked(ofTransactions, pageLockLess, pageLock.checksum),
+		decided:    ordered.NewChecked(ofTransactions, decisionLess, (*decision).checksum),
 	}
+	c.receipts.seal()
+	c.sealFields()
+	return c
 }
 
 // Status summarizes a company.

@@ -247,6 +247,7 @@ func TestLoadRejectsCorruptSnapshots(t *testing.T) {
 	try("another company", good, Config{ID: 2, Capacity: testCapacity})
 	wide := newTest(1)
 	wide.cfg.Capacity = message.WindowSize
+	wide.sealFields()
 	try("a capacity larger than the window", saved(t, wide.Snapshot()), cfg)
 	for i := 0; i < len(good); i += 1 + i/50 {
 		try("cut", good[:i], cfg)

@@ -113,22 +113,27 @@
 //	serial.go                         serials, by which handles recognize their allocations
 //	run.go                            blocks that are preallocated for a node
 //	lease.go, pagefill.go             leases, under which nodes cache pages
-//	mapping.go, file.go               memory that programs have mapped
+//	mapping.go, maptable.go, file.go  memory that programs have mapped
 //	bytelock.go, rangelock.go         locks of prepared transactions (those on keys are in table.go)
 //	batch.go                          many small requests in one message
 //	read.go, keyread.go, refresh.go   reads
 //	edit.go, live.go, liveanswer.go   documents
 //	outbound.go, movebatch.go         handing keys over to another company
 //	compact.go                        compaction of the space for values
+//	guard.go, scrub.go, flip.go       checksums that notice damage to the memory, the search for it, and its injection
 //	receipt.go                        the Merkle tree that proves changes
 //	snapshot.go, load.go, codec.go    Raft snapshots (heapsnapshot.go has snapshots of the whole heap)
 //
 // In subdirectories, package keytree is the index of the keys, and package pagestore holds the bytes. The top-level package block is
 // the allocator that tracks free addresses (block.Space). internal/core/tables/slots decides which company a key belongs to.
 //
+// # Damage
+//
+// Any method that meets a flipped bit in the state calls integrity.Fail, so its caller must defer integrity.Catch.
+//
 // # Concurrency
 //
-// Apply and Snapshot need exclusive access. Read, Status, Extent, Extents, Pending, Leader and String may run concurrently.
+// Apply and Snapshot need exclusive access. Read, Scrub, Status, Extent, Extents, Pending, Leader and String may run concurrently.
 //
 // # Further reading
 //

@@ -27,8 +27,8 @@ type endedTxns struct {
 
 func newEnded() endedTxns {
 	return endedTxns{
-		byTxn: ordered.New(func(a, b endedTxn) bool { return a.txn.Less(b.txn) }),
-		byAge: ordered.New(func(a, b endedTxn) bool { return a.seq < b.seq }),
+		byTxn: ordered.NewChecked(ofTransactions, func(a, b endedTxn) bool { return a.txn.Less(b.txn) }, endedTxn.checksum),
+		byAge: ordered.NewChecked(ofTransactions, func(a, b endedTxn) bool { return a.seq < b.seq }, endedTxn.checksum),
 	}
 }
 

@@ -114,7 +114,7 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 // storeFile stores a new or changed mapping, and reports the change.
 func (c *Company) storeFile(e *entry, m *message.Message, x *message.Mapping) Result {
 	e.Mapped = true
-	c.maps.ReplaceOrInsert(x)
+	c.maps.Put(x)
 	c.logChange(e, m, x.Address, x.Size)
 	return mappingResult(x)
 }

@@ -116,8 +116,8 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 // (dropped). Those from x.end on cannot have an owner, and are freed.
 func (s *Snapshot) omitRuns() {
 	runs := s.runs
-	s.runs = ordered.New(runLess)
-	s.settled = ordered.New(settledLess)
+	s.runs = ordered.NewChecked(ofRuns, runLess, (*run).checksum)
+	s.settled = ordered.NewChecked(ofRuns, settledLess, settledSession.checksum)
 	s.lastRun = 0
 	if runs.Len() == 0 {
 		return
@@ -141,7 +141,7 @@ func (s *Snapshot) omitRuns() {
 // omitScratch removes the heaps of jobs (scratch mappings). Their pages are saved only on request, so the company's copy is
 // incomplete. The trees are cloned before they are changed, because s shares them with the snapshot that it was copied from.
 func (s *Snapshot) omitScratch() {
-	ordered.Ascend(s.maps, func(x *message.Mapping) bool {
+	s.maps.Each(0, func(x *message.Mapping) bool {
 		if off := uint64(x.Address - s.cfg.Base); x.Scratch() {
 			s.records = ordered.Clone(s.records)
 			s.tags = s.tags.clone()

@@ -28,6 +28,9 @@ func (c *Company) RetryWindows() (replies, keys uint64) {
 // NoteLostReplies is called after a recovery, which may have lost any recent reply. It moves the horizon for recoveries to the
 // present (EVICTED5).
 func (c *Company) NoteLostReplies() {
+	c.CheckFields()
+	defer c.sealFields()
+
 	if c.clients.keepsHistory { // otherwise the Raft snapshot would not carry the horizon to the other replicas
 		c.clients.evicted.Recovery = evicted.Horizon(c.clock + 1) // a Horizon is a time plus 1, so that 0 can mean none
 	}
@@ -38,6 +41,7 @@ func (c *Company) NoteLostReplies() {
 func (s *Snapshot) writeHistory(w *writer) {
 	// For each client: the horizon when it was added, the hash of its idempotency key, and the ID of its attempt.
 	for _, c := range s.clients {
+		c.check()
 		w.num(uint64(c.since), c.attempt.Key, uint64(c.attempt.ID))
 	}
 
@@ -59,12 +63,13 @@ func (s *Snapshot) writeHistory(w *writer) {
 // The arguments of r.num are the largest valid value and a name for error messages.
 func (c *Company) loadHistory(r *reader) {
 	for e := c.clients.lru.Front(); e != nil; e = e.Next() {
-		x := e.Value.(*client)
+		x := clientAt(e)
 		x.since = evicted.Horizon(r.num(c.clock+1, "horizon of a client"))
 		x.attempt = message.Attempt{
 			Key: r.num(math.MaxUint64, "key of a client"),
 			ID:  uint32(r.num(math.MaxUint32, "attempt of a client")),
 		}
+		x.seal()
 	}
 
 	set, err := evicted.Parse([]byte(r.text(evicted.MaxEncoded, "record of evicted replies")), c.clock)

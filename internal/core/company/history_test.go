@@ -130,6 +130,7 @@ func TestRequestFromBeforeAnUpgradeLeavesATombstone(t *testing.T) {
 	for format, want := range map[int]message.Code{7: message.Done, 8: message.TooOld} {
 		c := New(Config{ID: 1, Capacity: 1 << 20})
 		c.clients.limit = 1
+		c.sealFields()
 		apply := func(format int, m *message.Message) Result {
 			return c.Apply(c.index+1, &message.Batch{Format: format, Messages: []*message.Message{m}}).Results[0]
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"dmalloc/internal/core/company/ordered"
 	"dmalloc/internal/core/leases"
 	"dmalloc/message"
 )
@@ -279,7 +278,7 @@ func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.
 	}
 
 	// A mapping that programs are using (it is attended) is listed as a lease too.
-	ordered.AscendFrom(c.maps, &message.Mapping{Address: c.pageAddr(first)}, func(x *message.Mapping) bool {
+	c.maps.Each(c.pageAddr(first), func(x *message.Mapping) bool {
 		afterStart := x.Address > c.pageAddr(first) || x.Token >= token
 		if x.Attended() && afterStart {
 			out = append(out, c.asLease(x))

@@ -75,15 +75,15 @@ func (c *Company) storeLiveAnswers(e *entry, answers []*message.Message) {
 
 // Answered reports whether the deduplication table has or may have evicted a request, so that applying it would change nothing.
 func (c *Company) Answered(m *message.Message) bool {
-	known, ok := c.clients.byID[m.Client]
 	if c.clients.mayHaveEvicted(m, c.clock) {
 		return true
 	}
-	if !ok {
+	known := c.clients.find(m.Client)
+	if known == nil {
 		return false
 	}
 
-	w := known.Value.(*client).w
+	w := known.w
 	_, stored := w.replies.find(m.Seq)
 	return stored || m.Seq < w.low // the client has acknowledged the replies below low
 }

@@ -98,6 +98,7 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 		return nil, corrupt("inconsistent state: %v", err)
 	}
 	c.loadPlacements() // the placement records are values of keys, so this needs the pages
+	c.sealFields()
 	return c, nil
 }
 
@@ -288,7 +289,7 @@ func (c *Company) loadClients(r *reader, version uint64) {
 		low := r.num(math.MaxUint64, "oldest outstanding request of a client")
 		n := r.num(MaxWindow, "number of replies")
 
-		if r.err == nil && (c.clients.byID[id] != nil || id == message.ClientID{}) {
+		if r.err == nil && (c.clients.find(id) != nil || id == message.ClientID{}) {
 			r.fail("client ID %s is duplicated or empty", id)
 		}
 		if r.err != nil {
@@ -296,7 +297,7 @@ func (c *Company) loadClients(r *reader, version uint64) {
 		}
 
 		w := c.clients.touch(id, lastSeen) // adds the client, and returns its window of replies
-		w.low = low
+		c.clients.advanceLow(w, low)
 		for next := uint64(0); n > 0; n-- {
 			seq, answer := loadReply(r, version) // seq is relative to low
 			overflows := low+seq < low

@@ -53,6 +53,9 @@ func deadlineToStore(rules *rules, x *message.Item, before uint64) uint64 {
 //
 // The result is the initial state of a log, so it must be the same in every release.
 func (c *Company) KeepLocks(held []message.HeldLock) error {
+	c.CheckFields()
+	defer c.sealFields()
+
 	const requestBytes = 8 // a lock's value begins with the ID of its acquisition; zeros match none
 	e := &entry{rules: &rules{leaderTimesLocks: true}, Applied: new(Applied)}
 	for _, l := range held {
@@ -93,7 +96,10 @@ type LockTimers interface {
 
 // TimeLocks starts a timer for each lock, and keeps the timers up to date from now on. Without timers, locks do not expire.
 func (c *Company) TimeLocks(timers LockTimers) {
+	c.CheckFields()
 	c.tables.lockTimers = timers
+	c.sealFields()
+
 	c.tables.keys.Range(firstLock, afterLocks, func(key []byte, k keytree.Entry) bool {
 		c.updateLockTimer(key, 0, k.Deadline())
 		return true

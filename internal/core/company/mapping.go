@@ -3,7 +3,6 @@ package company
 import (
 	"encoding/json"
 
-	"dmalloc/internal/core/company/ordered"
 	"dmalloc/internal/core/leases"
 	"dmalloc/internal/core/programs/coherence"
 	"dmalloc/message"
@@ -36,20 +35,13 @@ const (
 	maxMapping = 512 << 10 // bytes of an encoded Mapping
 )
 
-func newMaps() ordered.Tree[*message.Mapping] {
-	return ordered.New(func(a, b *message.Mapping) bool { return a.Address < b.Address })
-}
-
 // Mapping returns the mapping that contains a, or nil. The caller may keep it, but must not change it.
 func (c *Company) Mapping(a message.Addr) (found *message.Mapping) {
 	if c.maps.Len() == 0 {
 		return nil
 	}
-	// Mappings do not overlap, so only the last one that starts at or before a can contain it.
-	ordered.DescendFrom(c.maps, &message.Mapping{Address: a}, func(x *message.Mapping) bool {
-		if uint64(a-x.Address) < x.Size {
-			found = x
-		}
+	c.maps.Overlapping(a, 1, func(x *message.Mapping) bool {
+		found = x
 		return false
 	})
 	return found
@@ -57,7 +49,7 @@ func (c *Company) Mapping(a message.Addr) (found *message.Mapping) {
 
 // Mappings lists all mappings in address order.
 func (c *Company) Mappings() (all []*message.Mapping) {
-	ordered.Ascend(c.maps, func(x *message.Mapping) bool {
+	c.maps.Each(0, func(x *message.Mapping) bool {
 		all = append(all, x)
 		return true
 	})
@@ -78,17 +70,16 @@ func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan)
 		return nil
 	}
 
-	// Walk backward from the last byte of the range, through the mappings that may overlap it. RecallSatisfied reports whether
-	// none of the units has a loan that is stronger than maxLoan.
+	// RecallSatisfied reports whether none of the units has a loan that is stronger than maxLoan.
 	a := c.cfg.Base + message.Addr(off)
-	ordered.DescendFrom(c.maps, &message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
+	c.maps.Overlapping(a, n, func(x *message.Mapping) bool {
 		first, end := x.UnitsOf(a, n)
 		if Needs(op, x) && !coherence.RecallSatisfied(x, message.Recall{First: first, End: end, Loan: maxLoan}) {
 			refused = c.mappingConflict(op, x, uint64(maxLoan))
 			refused.Address = a
 			refused.Size = n
 		}
-		return refused == nil && x.Address > a
+		return refused == nil
 	})
 	return refused
 }
@@ -185,7 +176,7 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	}
 
 	e.Mapped = true
-	c.maps.ReplaceOrInsert(x)
+	c.maps.Put(x)
 	if m.Value != message.MapLend && m.Value != message.MapReturn { // the operation log omits the changes of loans
 		c.log(e, m, x.Address, x.Size)
 	}
@@ -281,7 +272,7 @@ func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 	if err := c.pages.WriteAt(c.off(a), data); err != nil {
 		return refuse(message.Internal, "%v", err) // the range is inside the allocation
 	}
-	c.maps.ReplaceOrInsert(coherence.Saved(x, first, end))
+	c.maps.Put(coherence.Saved(x, first, end))
 	r, _ := c.recordContaining(a)
 	return Result{Address: a, Size: uint64(len(data)), Acks: r.acks}
 }
@@ -302,7 +293,7 @@ func (c *Company) endMapping(e *entry, x *message.Mapping) {
 	}
 
 	if x.Unlinked == "" {
-		c.maps.Delete(x)
+		c.maps.Delete(x.Address)
 	} else if c.freeze.token == 0 { // nothing may be freed while the company is frozen for a snapshot
 		// Freeing the allocation also removes the mapping. A refusal is ignored: if a lease prevents the FREE, `maps` still lists
 		// the mapping.
@@ -329,7 +320,7 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 	default: // list the mappings from Address on; the reply's Value is where to continue
 		all := []json.RawMessage{}
 		size := 0
-		ordered.AscendFrom(c.maps, &message.Mapping{Address: m.Address}, func(x *message.Mapping) bool {
+		c.maps.Each(m.Address, func(x *message.Mapping) bool {
 			full := size > message.MaxData-maxMapping            // a mapping of the largest size would not fit
 			hasFirst := m.Value == message.MapsFirst && size > 0 // MapsFirst asks for only one mapping
 			if full || hasFirst {
@@ -349,13 +340,13 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 // restored or recovered. Renew calls it. Each mapping gets token as its new Token, so steps that name the old one are refused.
 func (c *Company) orphanMaps(token uint64) {
 	for _, x := range c.Mappings() {
-		c.maps.ReplaceOrInsert(coherence.Orphan(x, token))
+		c.maps.Put(coherence.Orphan(x, token))
 	}
 }
 
 func (s *Snapshot) writeMaps(w *writer) {
 	w.num(uint64(s.maps.Len()))
-	ordered.Ascend(s.maps, func(x *message.Mapping) bool {
+	s.maps.Each(0, func(x *message.Mapping) bool {
 		w.text(string(message.JSON(x)))
 		return w.err == nil
 	})
@@ -375,7 +366,7 @@ func (c *Company) loadMaps(r *reader) {
 		if r.err != nil {
 			return
 		}
-		c.maps.ReplaceOrInsert(x)
+		c.maps.Put(x)
 		last = x.Address
 	}
 }

@@ -28,7 +28,7 @@ func (c *Company) Memory() Memory {
 	m.Tables = recordBytes*uint64(c.records.Len()) +
 		freeBytes*uint64(c.space.Len()) +
 		linkBytes*uint64(c.links.Len()) +
-		clientBytes*uint64(len(c.clients.byID)) +
+		clientBytes*uint64(c.clients.byID.Len()) +
 		replyBytes*uint64(c.clients.replyCount) +
 		endedBytes*uint64(c.ended.byAge.Len()) +
 		leaseBytes*uint64(c.leases.Len()) +

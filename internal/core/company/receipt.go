@@ -25,6 +25,7 @@ type receiptTree struct {
 	cluster    string
 	generation uint64
 	edge       translog.Edge
+	sum        uint32 // of the other fields (guard.go)
 }
 
 // ReceiptLeaf is a new leaf of the tree: its text, and the hashes to store with it.
@@ -38,6 +39,9 @@ type ReceiptLeaf struct {
 // addReceipt appends the leaf for the change m, whose result is r. It returns the leaf's number plus one, so that 0 can mean no
 // leaf.
 func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
+	c.receipts.check()
+	defer c.receipts.seal()
+
 	now := translog.Origin{Cluster: c.cfg.Cluster, Company: c.cfg.ID, Generation: message.GenerationOf(e.index)}
 	// After a restore or a recovery, begin a new tree. In the same cluster, its first leaf records how the previous tree ended.
 	if t := &c.receipts; t.cluster != now.Cluster || t.generation != now.Generation {
@@ -92,6 +96,7 @@ func (t *receiptTree) checkpoint(id message.CompanyID) translog.Checkpoint {
 
 // ReceiptCheckpoint returns the current checkpoint and the right edge of the receipt tree.
 func (c *Company) ReceiptCheckpoint() (translog.Checkpoint, translog.Edge) {
+	c.receipts.check()
 	return c.receipts.checkpoint(c.cfg.ID), c.receipts.edge
 }
 
@@ -101,6 +106,7 @@ const MaxTree = message.MaxText + 2*translog.MaxEdge
 // ReceiptTree encodes the origin and the right edge of the receipt tree as text. It returns "" if there are no leaves.
 func (s *Snapshot) ReceiptTree() string {
 	t := &s.receipts
+	t.check()
 	if t.edge.Size() == 0 {
 		return ""
 	}
@@ -125,11 +131,13 @@ func (c *Company) SetReceiptTree(tree string) error {
 	if err != nil {
 		return fmt.Errorf("read the previous receipt tree: %w", err)
 	}
+	t.seal()
 	c.receipts = t
 	return nil
 }
 
 func (t *receiptTree) write(w *writer) {
+	t.check()
 	edge := t.edge.AppendBinary(nil)
 	w.text(t.cluster)
 	w.num(t.generation, uint64(len(edge)))
@@ -151,4 +159,5 @@ func (t *receiptTree) load(r *reader) {
 	if err != nil {
 		r.fail("%v", err)
 	}
+	t.seal()
 }

@@ -152,9 +152,7 @@ func (c *Company) putLink(t *txnLink) {
 
 // removeRecord deletes a record with its mapping, name and link, zeroes the bytes that are backed here, and frees its addresses.
 func (c *Company) removeRecord(r record) {
-	if c.maps.Len() > 0 {
-		c.maps.Delete(&message.Mapping{Address: c.addr(r.at)})
-	}
+	c.maps.Delete(c.addr(r.at))
 	c.tags.End(r.at)
 
 	n := c.backed(r)

@@ -16,6 +16,7 @@ func withDocuments(n int) *Company {
 	}
 	c.tables.keys.Put([]byte(spared+"\x01document"), keytree.Entry{Version: 1})
 	c.tables.newest = 1
+	c.sealFields()
 	return c
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -24,6 +25,7 @@ type storedReply struct {
 	code        message.Code
 	singleBlock bool // Blocks is one block in this company, given by address and size
 	acks        message.Acks
+	sum         uint32 // of the other fields, and of *extra; set by replyList.put
 	address     message.Addr
 	size        uint64
 	value       uint64
@@ -63,6 +65,21 @@ func newStoredReply(here message.CompanyID, seq uint64, r *Result) storedReply {
 	return a
 }
 
+func (a *storedReply) checksum() uint32 {
+	h := integrity.Hash(0).Word(a.seq).Word(uint64(a.code)<<8 | uint64(a.acks)).Flag(&a.singleBlock)
+	h = h.Word(uint64(a.address)).Word(a.size).Word(a.value).Word(a.index).Word(a.length)
+	if b := a.extra; b != nil {
+		h = addBlocks(h.Text(b.text).ID(b.txn.Client).Words(b.txn.Seq, b.token, b.leaf), b.blocks)
+	}
+	return h.Sum()
+}
+
+func (a *storedReply) check() {
+	if a.sum != a.checksum() {
+		integrity.Fail(ofReplies)
+	}
+}
+
 // singleBlock returns the only block of an allocation that does not span companies. Behind, the address at which a block is
 // stored, is then the block's own.
 func singleBlock(here message.CompanyID, a message.Addr, size uint64) message.Block {
@@ -77,6 +94,7 @@ func isSingleBlock(b *message.Block, here message.CompanyID, a message.Addr, siz
 
 // result is the inverse of newStoredReply.
 func (a *storedReply) result(here message.CompanyID) Result {
+	a.check()
 	r := Result{
 		Code:    a.code,
 		Acks:    a.acks,
@@ -105,16 +123,26 @@ func (s *replyList) stored() []storedReply { return s.buf[s.head:] }
 func (s *replyList) len() int { return len(s.buf) - s.head }
 
 // find returns the index in stored where the reply to seq is or belongs, and whether it is there.
-func (s *replyList) find(seq uint64) (int, bool) {
+func (s *replyList) find(seq uint64) (i int, found bool) {
 	replies := s.stored()
-	if n := len(replies); n == 0 || replies[n-1].seq < seq {
-		return n, false
+	i = len(replies)
+	if i > 0 && replies[i-1].seq >= seq {
+		i, found = slices.BinarySearchFunc(replies, seq, func(a storedReply, seq uint64) int { return cmp.Compare(a.seq, seq) })
 	}
-	return slices.BinarySearchFunc(replies, seq, func(a storedReply, seq uint64) int { return cmp.Compare(a.seq, seq) })
+
+	// A damaged number that has turned the search the wrong way is in one of the two replies between which the search ends.
+	if i > 0 {
+		replies[i-1].check()
+	}
+	if i < len(replies) {
+		replies[i].check()
+	}
+	return i, found
 }
 
 // put stores a reply, replacing any earlier reply to the same request.
 func (s *replyList) put(a storedReply) {
+	a.sum = a.checksum()
 	i, ok := s.find(a.seq)
 	if ok {
 		s.stored()[i] = a
@@ -137,6 +165,7 @@ func (s *replyList) drop(low uint64) int {
 	replies := s.stored()
 	n := 0
 	for n < len(replies) && replies[n].seq < low {
+		replies[n].check()
 		replies[n].extra = nil // the slot stays in buf, and must not keep the extra fields from the garbage collector
 		n++
 	}

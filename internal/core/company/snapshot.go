@@ -41,7 +41,7 @@ type Snapshot struct {
 	clients    []client               // the deduplication table, least recently used first
 	ended      ordered.Tree[endedTxn] // the transactions that are over, by age
 	leases     *leases.Table
-	maps       ordered.Tree[*message.Mapping]
+	maps       mapTable
 	runs       ordered.Tree[*run]
 	settled    ordered.Tree[settledSession]
 	lastRun    uint64
@@ -68,6 +68,9 @@ type Snapshot struct {
 // Snapshot captures the current state. It copies a few words per client, and shares allocations and bytes copy-on-write. That changes
 // the company's bookkeeping, so it needs exclusive access.
 func (c *Company) Snapshot() *Snapshot {
+	c.CheckFields()
+	defer c.sealFields()
+
 	if plantedShort { // an injected bug: the snapshot lacks the last entry
 		return c.short()
 	}
@@ -76,6 +79,7 @@ func (c *Company) Snapshot() *Snapshot {
 
 // capture is Snapshot without the injected bug. A heap snapshot uses it directly.
 func (c *Company) capture() *Snapshot {
+	c.receipts.check() // its size selects the version, even if it is not written
 	s := &Snapshot{
 		live:       c.live,
 		localTexts: c.clients.localTexts,
@@ -89,7 +93,7 @@ func (c *Company) capture() *Snapshot {
 		clients:    c.clients.snapshot(),
 		ended:      ordered.Clone(c.ended.byAge),
 		leases:     c.leases.Clone(),
-		maps:       ordered.Clone(c.maps),
+		maps:       c.maps.Clone(),
 		runs:       ordered.Clone(c.runs),
 		settled:    ordered.Clone(c.settled),
 		lastRun:    c.lastRun,
@@ -376,6 +380,7 @@ func (s *Snapshot) writeRecords(w *writer) {
 func (s *Snapshot) writeClients(w *writer) {
 	w.num(uint64(len(s.clients)))
 	for _, c := range s.clients {
+		c.check()
 		w.bytes(c.id[:])
 		if plantedForget { // an injected bug: no replies are written
 			w.num(c.lastSeen, c.w.low, 0)

@@ -78,8 +78,8 @@ func newTables(cfg Config, keys *keytree.Tree) tables {
 	t := tables{
 		keys:   keys,
 		space:  block.New(cfg.firstAddr(), cfg.Limit),
-		locks:  ordered.New(keyLockLess),
-		ranges: ordered.New(keyLockLess),
+		locks:  ordered.NewChecked(ofTransactions, keyLockLess, keyLock.checksum),
+		ranges: ordered.NewChecked(ofTransactions, keyLockLess, keyLock.checksum),
 	}
 	// A new Space is entirely free, but this one is to have only the free space inside arenas, and there are none yet. So all of it
 	// is taken, which cannot fail, and openArena gives back each arena's range.
@@ -502,6 +502,9 @@ func keyConflict(p *preparedTxn) *Result {
 // when a key may have an older value again. Watchers still see versions grow, and no reader mistakes the value for one that it has
 // read. For the same reason, orphanMaps marks the pages of mappings as lost.
 func (c *Company) Renew(after uint64) {
+	c.CheckFields()
+	defer c.sealFields()
+
 	c.orphanMaps(after)
 	if c.tables.newest != 0 { // otherwise no key was ever set, and the snapshot keeps the format without tables
 		c.tables.newest = c.tables.keys.Renumber(nil, nil, max(c.tables.newest, after)) // the nil bounds select all keys

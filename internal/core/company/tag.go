@@ -337,7 +337,8 @@ func (c *Company) TagState(n message.Name) message.TagState {
 	state := message.TagLive
 	page := c.off(n.Address) / message.PageSize
 	c.visitPageLocks(page, 1, func(l pageLock) bool {
-		if slices.Contains(message.FreedBy(l.owner.data), n.Address) {
+		owner, _ := c.prepared.Get(l.owner) // checks the items
+		if slices.Contains(message.FreedBy(owner.data), n.Address) {
 			state = message.TagUndecided
 		}
 		return state == message.TagLive

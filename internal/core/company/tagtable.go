@@ -58,9 +58,9 @@ type tagTable struct {
 // newTagTable returns an empty table.
 func newTagTable() tagTable {
 	return tagTable{
-		tags:    ordered.New(func(a, b nameTag) bool { return a.At < b.At }),
-		pending: ordered.New(func(a, b pendingTag) bool { return a.Request.Less(b.Request) }),
-		ended:   ordered.New(func(a, b nameTag) bool { return a.ID < b.ID }),
+		tags:    ordered.NewChecked(ofNames, func(a, b nameTag) bool { return a.At < b.At }, nameTag.checksum),
+		pending: ordered.NewChecked(ofNames, func(a, b pendingTag) bool { return a.Request.Less(b.Request) }, pendingTag.checksum),
+		ended:   ordered.NewChecked(ofNames, func(a, b nameTag) bool { return a.ID < b.ID }, nameTag.checksum),
 	}
 }
 

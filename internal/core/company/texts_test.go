@@ -21,7 +21,9 @@ func ownerWithWording(t *testing.T, format int, text string) *driver {
 	if r := d.doIn(format, m); r.Code != message.NotAllocated {
 		t.Fatalf("FREE of an address that was never allocated = %s, want NotAllocated", r.Code)
 	}
-	d.clients.byID[m.Client].Value.(*client).w.replies.stored()[0].extra.text = text
+	reply := &d.clients.find(m.Client).w.replies.stored()[0]
+	reply.extra.text = text
+	reply.sum = reply.checksum()
 	return d
 }
 
@@ -64,7 +66,9 @@ func TestOwnersWithDifferentTexts(t *testing.T) {
 // COMPANY7: only the text is local. Owners that have stored different codes still differ.
 func TestChecksumsCoverTheCodeOfARefusal(t *testing.T) {
 	one, other := ownerWithWording(t, 10, "text"), ownerWithWording(t, 10, "text")
-	other.clients.byID[refusedFree().Client].Value.(*client).w.replies.stored()[0].code = message.AlreadyFree
+	reply := &other.clients.find(refusedFree().Client).w.replies.stored()[0]
+	reply.code = message.AlreadyFree
+	reply.sum = reply.checksum()
 	if sumsOf(one.Company, 0).Root == sumsOf(other.Company, 0).Root {
 		t.Error("owners with different stored codes have the same checksum")
 	}

@@ -240,7 +240,7 @@ func (c *Company) verifyClients() error {
 	replies, last := 0, uint64(0)
 	for _, k := range c.clients.list() {
 		replies += k.w.replies.len()
-		if k.lastSeen < last || k.lastSeen > c.clock || c.clients.byID[k.id] == nil {
+		if k.lastSeen < last || k.lastSeen > c.clock || c.clients.find(k.id) == nil {
 			return defect("COMPANY6: client %s was last seen at %d, the previous client at %d, and the clock is %d",
 				k.id, k.lastSeen, last, c.clock)
 		}
@@ -257,9 +257,9 @@ func (c *Company) verifyClients() error {
 		}
 	}
 
-	if replies != c.clients.replyCount || len(c.clients.byID) != c.clients.lru.Len() {
+	if replies != c.clients.replyCount || c.clients.byID.Len() != c.clients.lru.Len() {
 		return defect("COMPANY6: %d replies are stored and %d counted; %d clients are indexed and %d in the LRU list",
-			replies, c.clients.replyCount, len(c.clients.byID), c.clients.lru.Len())
+			replies, c.clients.replyCount, c.clients.byID.Len(), c.clients.lru.Len())
 	}
 	return nil
 }
