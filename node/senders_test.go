@@ -59,7 +59,7 @@ func TestEveryLoggedOperationHasAHolderRule(t *testing.T) {
 		message.RETIRE, message.REGCHANGE, message.REGDONE, message.JOBADD, message.JOBDROP, message.ADMIT, message.DISMISS,
 		message.GONE, message.MOVE, message.FOUND, message.RECOVER, message.NAME, message.UPGRADE, message.KEEP, message.FORGET,
 		message.RESTORE, message.SCHEDULE, message.MASTER, message.TABLEADD, message.TABLEDROP, message.REGKEY, message.RESOURCES,
-		message.WIDEN, message.COMPACT, message.NEEDS, message.REGLAYOUT, message.REGUSE,
+		message.WIDEN, message.COMPACT, message.NEEDS, message.REGLAYOUT, message.REGUSE, message.COMPARE,
 	} {
 		decided[op] = never
 	}

@@ -57,6 +57,7 @@ var decisions = map[message.Op]struct {
 	message.DROP:           {never, never},
 	message.FINISH:         {sometimes, never},
 	message.TERM:           {always, never},
+	message.COMPARE:        {always, never},
 	message.LEASE:          {sometimes, never}, // to read
 	message.RELEASE:        {always, never},
 	message.EXPIRE:         {always, never},

@@ -3,6 +3,7 @@ package compare
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,8 @@ type Host interface {
 	service.Host
 	// AskOnce sends a request to a node, which may be this one, and waits for the reply. It never resends.
 	AskOnce(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error)
+	// DeadOrUnknown reports whether a node is believed dead, or has not been heard from since this node started.
+	DeadOrUnknown(message.NodeID) bool
 }
 
 // Repairs keeps the node's cases of damage.
@@ -76,7 +79,7 @@ func (s *Service) Service() service.Service {
 func (s *Service) counters() []message.Counter {
 	return []message.Counter{
 		{Name: "comparisons", Value: s.fingerprints.Load()},
-		{Name: "comparison_ms", Value: uint64(time.Duration(s.hashed.Load()).Milliseconds())},
+		{Name: "comparison_milliseconds", Value: uint64(time.Duration(s.hashed.Load()).Milliseconds())},
 		{Name: "raft_snapshots_unconfirmed", Value: s.unconfirmed.Load()},
 	}
 }
@@ -191,4 +194,19 @@ func (s *Service) Refusal(m *message.Message) *message.Message {
 	return m.Answer(message.Unavailable, fmt.Sprintf(
 		"%s refuses requests, because its owners have different data and no majority agrees; nothing was changed; %s",
 		id.Name(), verdict.Advice(id, voters)))
+}
+
+// AwaitsOwner reports whether a company in doubt must keep its members, because one of them is down. That owner may break the tie
+// when it returns, whereas a replacement would only copy the leader. A user ends the wait by wiping or removing its node.
+func (s *Service) AwaitsOwner(id message.CompanyID) bool {
+	c, _ := s.subject(id)
+	if c == nil || !c.inDoubt.Load() {
+		return false
+	}
+	d := s.host.Directory()
+	others, _ := c.peers()
+	return slices.ContainsFunc(others, func(o message.Owner) bool {
+		n := d.Node(o.Node)
+		return s.host.DeadOrUnknown(o.Node) && n != nil && !n.Leaving && !n.Gone
+	})
 }

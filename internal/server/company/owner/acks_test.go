@@ -48,6 +48,7 @@ func TestEveryLoggedOperationDecidesItsAcks(t *testing.T) {
 		message.TAG:      never,
 		message.SNAP:     never,
 		message.COMPACT:  never,
+		message.COMPARE:  never,
 		message.REAP:     never,
 	}
 	r, directory := &Replica{ID: 1, host: &Host{}}, &Replica{host: &Host{}}
