@@ -18,10 +18,11 @@ import (
 // All checks are XORs, so one flipped bit always changes them. A check moves with its part when a node is copied or shifted, so a
 // part that an operation did not look at keeps showing its damage.
 
-// failIndex abandons an operation that has met damage. It is not inlined, so that its callers can be.
-//
-//go:noinline
-func failIndex() { integrity.Fail("the index of keys") }
+// damagedIndex is what failIndex reports.
+var damagedIndex = &integrity.Damage{What: "the index of keys"}
+
+// failIndex is integrity.Fail in a form that leaves its callers small enough to be inlined.
+func failIndex() { panic(damagedIndex) }
 
 // fold returns the XOR of the bytes of x.
 func fold(x uint64) uint8 {
@@ -33,13 +34,18 @@ func fold(x uint64) uint8 {
 // foldBytes returns the XOR of all bytes.
 func foldBytes(b []byte) uint8 {
 	var x uint64
+	if len(b) < 8 {
+		for _, c := range b {
+			x ^= uint64(c)
+		}
+		return uint8(x)
+	}
+
+	last := binary.LittleEndian.Uint64(b[len(b)-8:])
 	for ; len(b) >= 8; b = b[8:] {
 		x ^= binary.LittleEndian.Uint64(b)
 	}
-	for _, c := range b {
-		x ^= uint64(c)
-	}
-	return fold(x)
+	return fold(x ^ last>>(64-8*uint(len(b)))) // the shift keeps the bytes that the loop has left
 }
 
 // address returns a pointer as a number. The garbage collector does not move what is on the heap.

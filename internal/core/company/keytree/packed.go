@@ -52,10 +52,11 @@ func (p *packed) setTag(i int, tag uint8) { p.bounds[i+1] ^= bound(p.tag(i)^tag)
 
 // between returns the data between two bounds. It checks only that they make a range.
 func between(data []byte, from, to bound) []byte {
-	if from.offset() > to.offset() || to.offset() > len(data) {
+	start, end := from.offset(), to.offset()
+	if start > end || end > len(data) {
 		failIndex()
 	}
-	return data[from.offset():to.offset()]
+	return data[start:end]
 }
 
 // part returns the data between two consecutive bounds, and checks both the data and the offsets.
@@ -101,13 +102,26 @@ func (p *packed) equal(i int, key []byte) bool {
 // A damaged key can lead the search astray, but then the search ends next to it. So it is enough to check the keys on both sides of
 // the result.
 func (p *packed) search(key []byte) (i int, found bool) {
-	end := p.len()
-	if end == 0 {
+	if p.len() == 0 {
 		return 0, false
 	}
+	i, found = p.seek(key)
+	p.prefix()
+	if i < p.len() {
+		p.suffix(i)
+	}
+	if i > 0 && !found {
+		p.suffix(i - 1)
+	}
+	return i, found
+}
+
+// seek is search without its checks. The list must not be empty.
+func (p *packed) seek(key []byte) (i int, found bool) {
+	end := p.len()
 
 	// A key without the common prefix comes before or after all keys. One that is only a part of the prefix compares as less.
-	data, bounds, prefix := p.data, p.bounds, p.prefix()
+	data, bounds, prefix := p.data, p.bounds, between(p.data, 0, p.bounds[0])
 	shared := min(len(key), len(prefix))
 	if order := bytes.Compare(key[:shared], prefix); order < 0 {
 		return 0, false
@@ -124,13 +138,8 @@ func (p *packed) search(key []byte) (i int, found bool) {
 		case order > 0:
 			end = middle
 		default:
-			p.suffix(middle)
 			return middle, true
 		}
-	}
-
-	for neighbor := max(i-1, 0); neighbor < min(i+1, p.len()); neighbor++ {
-		p.suffix(neighbor)
 	}
 	return i, false
 }

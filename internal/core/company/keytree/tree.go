@@ -26,8 +26,10 @@ type node struct {
 func (n *node) isLeaf() bool { return n.children == nil }
 
 // childFor returns the position of the child whose range has a key. A key before the node's range selects the first child.
-func (n *node) childFor(key []byte) int {
-	i, found := n.keys.search(key)
+func (n *node) childFor(key []byte) int { return childAt(n.keys.search(key)) }
+
+// childAt is childFor, given the result of the search for the key.
+func childAt(i int, found bool) int {
 	if found || i == 0 {
 		return i
 	}
@@ -170,11 +172,12 @@ func (t *Tree) FindForPut(key []byte) (e Entry, found bool) {
 
 // locate returns the position of a key, or the zero position.
 func (t *Tree) locate(key []byte) position {
+	var r route
 	n := t.top()
 	for !n.isLeaf() {
-		n = n.child(n.childFor(key))
+		n = n.child(r.descend(n, key))
 	}
-	if i, found := n.keys.search(key); found {
+	if i, found := r.search(n, key); found {
 		return position{n, i}
 	}
 	return position{}
@@ -230,7 +233,7 @@ func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
 		return old, true
 	}
 
-	old, replaced, at := t.put(t.ownRoot(), key, e)
+	old, replaced, at := t.put(new(route), t.ownRoot(), key, e)
 	if full := t.root; full.keys.len() >= t.fanout { // the tree grows by a level
 		t.root = &node{children: []*node{full}, generation: t.generation, deadline: full.deadline, count: t.len}
 		t.root.keys.insert(0, nil, full.tag()) // the range of the first child begins at the empty key
@@ -262,12 +265,12 @@ func (t *Tree) replaceFound(key []byte, e Entry) (old Entry, ok bool) {
 
 // put sets a key below n, which must be modifiable. It splits a child that has become full, but leaves splitting n to the
 // caller. at is the position of the entry or child of n that it changed, which split needs.
-func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at int) {
+func (t *Tree) put(r *route, n *node, key []byte, e Entry) (old Entry, replaced bool, at int) {
 	if !n.isLeaf() {
-		at = n.childFor(key)
+		at = r.descend(n, key)
 		child := t.ownChild(n, at)
 		var atInChild int
-		old, replaced, atInChild = t.put(child, key, e)
+		old, replaced, atInChild = t.put(r, child, key, e)
 		if child.keys.len() >= t.fanout {
 			t.split(n, at, atInChild)
 		}
@@ -275,7 +278,7 @@ func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at i
 			n.addCount(1)
 		}
 	} else {
-		at, replaced = n.keys.search(key)
+		at, replaced = r.search(n, key)
 		if replaced {
 			old = n.entry(at)
 			n.setEntry(at, e)
@@ -315,7 +318,7 @@ func (t *Tree) split(parent *node, i, inserted int) {
 
 // Delete removes a key, and returns its entry.
 func (t *Tree) Delete(key []byte) (old Entry, found bool) {
-	old, found = t.delete(t.ownRoot(), key)
+	old, found = t.delete(new(route), t.ownRoot(), key)
 	t.collapseRoot()
 	t.reseal()
 	return old, found
@@ -329,18 +332,18 @@ func (t *Tree) collapseRoot() {
 	}
 }
 
-func (t *Tree) delete(n *node, key []byte) (old Entry, found bool) {
+func (t *Tree) delete(r *route, n *node, key []byte) (old Entry, found bool) {
 	if !n.isLeaf() {
-		i := n.childFor(key)
+		i := r.descend(n, key)
 		child := t.ownChild(n, i)
-		old, found = t.delete(child, key)
+		old, found = t.delete(r, child, key)
 		if found {
 			t.mergeIfSparse(n, i)
 			n.addCount(-1)
 		}
 	} else {
 		var i int
-		i, found = n.keys.search(key)
+		i, found = r.search(n, key)
 		if found {
 			old = n.entry(i)
 			t.removeEntries(n, i, i+1)
@@ -404,7 +407,7 @@ func (t *Tree) merge(parent *node, i int) {
 }
 
 // Range calls f for the keys in [from, before) in order, until f returns false. The key is valid only during the call, and f must
-// not change the tree.
+// change neither the key nor the tree.
 func (t *Tree) Range(from, before []byte, f func(key []byte, e Entry) bool) {
 	if bytes.Compare(from, before) < 0 {
 		w := walker{f: f}
@@ -427,13 +430,24 @@ type walker struct {
 // walk visits the keys of a range below n, and returns false if f did. A nil bound is no bound.
 func (w *walker) walk(n *node, from, before []byte) bool {
 	first, end := n.span(from, before)
+	if n.isLeaf() {
+		return first >= end || w.walkLeaf(n, first, end)
+	}
 	for i := first; i < end; i++ {
-		if n.isLeaf() {
-			w.key = n.keys.appendKey(w.key[:0], i)
-			if !w.f(w.key, n.entry(i)) {
-				return false
-			}
-		} else if !w.walk(n.child(i), only(i == first, from), only(i == end-1, before)) {
+		if !w.walk(n.child(i), only(i == first, from), only(i == end-1, before)) {
+			return false
+		}
+	}
+	return true
+}
+
+// walkLeaf visits the keys of a leaf from one position up to another, which must be greater.
+func (w *walker) walkLeaf(n *node, first, end int) bool {
+	w.key = append(w.key[:0], n.keys.prefix()...)
+	shared := len(w.key)
+	for i := first; i < end; i++ {
+		w.key = append(w.key[:shared], n.keys.suffix(i)...)
+		if !w.f(w.key, n.entry(i)) {
 			return false
 		}
 	}
