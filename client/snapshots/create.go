@@ -86,11 +86,12 @@ func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without .
 	return idempotency.Decide(ctx, sc.backend, message.KEEP, run, resume)
 }
 
-// create calls tryCreate, and repeats that if the registers have to be captured again.
+// create calls tryCreate, and repeats that if the registers or the companies have to be captured again.
 func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (CreateResult, error) {
 	for try := 1; ; try++ {
 		r, err := sc.tryCreate(ctx, row, without...)
-		if !errors.As(err, new(unusableRegisters)) || try == maxCutAttempts {
+		unusable := errors.As(err, new(unusableRegisters)) || errors.As(err, new(damagedCut))
+		if !unusable || try == maxCutAttempts {
 			return r, err
 		}
 	}
@@ -101,6 +102,12 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 type unusableRegisters struct{ error }
 
 func (e unusableRegisters) Unwrap() error { return e.error }
+
+// damagedCut means that an owner has found damage in its memory while it wrote a cut, and that the others were no majority. The owner
+// repairs itself, so another cut will succeed. Its code is Stale too.
+type damagedCut struct{ error }
+
+func (e damagedCut) Unwrap() error { return e.error }
 
 // tryCreate takes a snapshot, in the steps that the package comment lists. row is its entry for the directory's list, with the
 // fields that the caller knows. persist fills in the others.
@@ -481,9 +488,11 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 		}()
 	}
 
-	// Group the replies by image, until one image has a majority.
-	byImage := map[string]*companyImage{}
-	var failed error
+	// Group the replies by image, until one image has a majority. The receipt tree is not part of the image, but needs that
+	// majority too.
+	type identity struct{ image, tree string }
+	byImage := map[identity]*companyImage{}
+	var failed, damaged error
 	for received := 0; received < voters; received++ {
 		var x reply
 		select {
@@ -493,16 +502,20 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 		}
 		if x.err != nil {
 			failed = fmt.Errorf("node %s: %w", x.node, x.err)
+			if message.CodeOf(x.err) == message.Stale {
+				damaged = damagedCut{x.err}
+			}
 			continue
 		}
 
-		reported := byImage[x.kept.Image]
+		id := identity{x.kept.Image, x.kept.Tree}
+		reported := byImage[id]
 		if reported == nil {
 			reported = &companyImage{Kept: x.kept}
 			if err := reported.name.UnmarshalText([]byte(x.kept.Image)); err != nil {
 				return majority, err
 			}
-			byImage[x.kept.Image] = reported
+			byImage[id] = reported
 		}
 		reported.nodes = append(reported.nodes, x.node)
 		if 2*len(reported.nodes) > voters {
@@ -513,9 +526,7 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 	if len(byImage) > 1 {
 		return majority, message.Errorf(message.Broken, "the owners of company %s produced different snapshots at the same log entry; run `verify %s` to find the replica that has diverged", c.ID, c.ID)
 	}
-	if failed == nil {
-		failed = message.Errorf(message.Unavailable, "a majority of its owners did not respond")
-	}
+	failed = cmp.Or[error](damaged, failed, message.Errorf(message.Unavailable, "a majority of its owners did not respond"))
 	return majority, fmt.Errorf("company %s was not stored by a majority of its owners (nodes %s): %w", c.ID, rpc.NodeList(c.OwnerNodes()), failed)
 }
 

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
@@ -48,7 +50,8 @@ func (c cutID) label() string { return fmt.Sprintf("%s%016x %s", cutPrefix, c.to
 // pendingCut is a frozen company state that waits to be written.
 type pendingCut struct {
 	cutID
-	company.Moment // the captured state; its method End releases it
+	company.Moment                // the captured state; its method End releases it
+	replica        *owner.Replica // whose state it is; nil if that was still starting
 }
 
 // cutResult is the outcome of writing a cut, and the KEPT requests that wait for it. Whichever of the cut and a request arrives
@@ -71,7 +74,7 @@ func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 			continue
 		}
 
-		c := pendingCut{cutID{id, m.Token}, m}
+		c := pendingCut{cutID{id, m.Token}, m, s.host.Replica(id)}
 		s.mu.Lock()
 		s.resultOf(c.cutID).queued = true
 		s.mu.Unlock()
@@ -95,6 +98,9 @@ func (s *Service) writeCut(c pendingCut) (message.Kept, error) {
 	if failure == nil {
 		return kept, nil
 	}
+	if damage, ok := errors.AsType[*integrity.Damage](failure); ok {
+		return message.Kept{}, s.withdraw(c, damage)
+	}
 
 	// The write may have been the first to meet a damaged index. In that case writableStore now replaces the store, and the cut
 	// gets a second attempt.
@@ -104,6 +110,16 @@ func (s *Service) writeCut(c pendingCut) (message.Kept, error) {
 	}
 	delete(s.previous, c.company) // the cache describes chunks in the old store
 	return s.writeCutTo(replacement, c)
+}
+
+// withdraw takes the replica of a cut with damaged memory out of service, and returns the error for the client. Usually the other
+// owners are a majority, and this node later copies their image. Otherwise Stale makes the client take another cut.
+func (s *Service) withdraw(c pendingCut, damage *integrity.Damage) error {
+	delete(s.previous, c.company) // the damage may be in the cache
+	if r := cmp.Or(c.replica, s.host.Replica(c.company)); r != nil {
+		r.Withdraw(message.FoundBySnapshot, damage)
+	}
+	return message.Errorf(message.Stale, "node %s %v, and is repairing its replica of company %s; try again", s.host.ID(), damage, c.company)
 }
 
 // writeCutTo makes one attempt of writeCut, with the given store.
@@ -116,19 +132,12 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 	}
 
 	d := st.Draft()
-	name, im, err := c.WriteChunks(cancelableSink{s.host.Context(), d}, cache)
+	name, kept, err := c.write(cancelableSink{s.host.Context(), d}, cache)
 	if err == nil {
 		err = s.readBack(st, name)
 	}
 	if err == nil {
-		kept = message.Kept{
-			Company:     c.company,
-			Image:       name.String(),
-			Allocations: im.Allocations,
-			Size:        im.Size,
-			Added:       d.Added(),
-			Tree:        c.ReceiptTree(),
-		}
+		kept.Added = d.Added()
 		// The directory never lists a cut, so only cutTTL ends the label's protection.
 		s.protectLabel(c.label(), never)
 		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // the commit of the manifest makes it durable
@@ -137,6 +146,21 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 		return kept, errors.Join(err, d.Abort())
 	}
 	return kept, nil
+}
+
+// write passes the cut's chunks to sink, and describes them. If the state is damaged, it returns the *integrity.Damage, and sink has
+// received only chunks that are intact.
+func (c pendingCut) write(sink image.Sink, cache *company.ChunkCache) (name image.Name, kept message.Kept, err error) {
+	defer integrity.Catch(&err)
+	name, im, err := c.WriteChunks(sink, cache)
+	kept = message.Kept{
+		Company:     c.company,
+		Image:       name.String(),
+		Allocations: im.Allocations,
+		Size:        im.Size,
+		Tree:        c.ReceiptTree(),
+	}
+	return name, kept, err
 }
 
 // readBack verifies a new image by reading those of its chunks that are suspect.

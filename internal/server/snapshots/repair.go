@@ -117,13 +117,16 @@ func (s *Service) repairFromHeap(st *chunkstore.Store) error {
 	var failed error
 	for _, r := range s.host.Replicas() {
 		state := r.Capture()
-		if state == nil { // the directory's replica, which has no image
+		if state == nil { // the directory's replica, which has no image, or one that is being repaired
 			continue
 		}
 		// Split the state into chunks, as for a cut. The Repairer keeps only those of which the store has a damaged copy.
-		_, _, err := state.WriteChunks(st.Repairer(s.host.Context()), new(company.ChunkCache))
+		var err error
+		withdrawn := r.Guard(message.FoundBySnapshot, func() {
+			_, _, err = state.WriteChunks(st.Repairer(s.host.Context()), new(company.ChunkCache))
+		})
 		state.End()
-		failed = errors.Join(failed, err)
+		failed = errors.Join(failed, err, withdrawn)
 	}
 	return errors.Join(failed, st.Sync())
 }

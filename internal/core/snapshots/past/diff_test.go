@@ -74,7 +74,7 @@ func (o *oneTable) snap() *Heap {
 	}
 	h, err := Open(o, p.Name())
 	if err == nil {
-		_, err = h.state(1)
+		err = h.load(1)
 	}
 	if err != nil {
 		o.t.Fatal(err)

@@ -29,7 +29,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 	gone := map[message.CompanyID][][2]uint64{} // half-open page ranges
 	allPages := [][2]uint64{{0, ^uint64(0)}}
 	for _, id := range h.Record.Companies {
-		_, err := h.state(id) // reads everything but the memory, and fills in h.parts[id]
+		err := h.load(id) // reads everything but the memory, and fills in h.parts[id]
 		if c := message.CodeOf(err); c == message.Missing || c == message.Corrupt {
 			l.Companies = append(l.Companies, id)
 			gone[id] = allPages

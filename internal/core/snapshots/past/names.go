@@ -4,12 +4,18 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/core/company"
 	"dmalloc/message"
 )
 
 // A name, in this file, is the name that a user has given to an allocation. The manifest lists at most message.MaxListedNames
-// names. If its MoreNames is set, the others are in the states of the companies. There, c.Names(from, n) returns up to n names,
-// in address order from the address from on.
+// names. If its MoreNames is set, the others are in the states of the companies.
+
+// namesFrom returns up to n names of a company, in address order from an address on.
+func (h *Heap) namesFrom(id message.CompanyID, from message.Addr, n int) (names []message.Name, err error) {
+	err = h.view(id, func(c *company.Company) { names = c.Names(from, n) })
+	return names, err
+}
 
 // unlisted calls f for each batch of the names in the companies, until f returns false. It does nothing if the manifest lists
 // all names.
@@ -18,17 +24,16 @@ func (h *Heap) unlisted(f func([]message.Name) bool) error {
 		return nil
 	}
 	for _, id := range h.Record.Companies {
-		c, err := h.state(id)
-		if err != nil {
-			return err
-		}
-		batch := c.Names(id.Base(), message.MaxNameBatch)
+		batch, err := h.namesFrom(id, id.Base(), message.MaxNameBatch)
 		for len(batch) > 0 {
 			if !f(batch) {
 				return nil
 			}
 			last := batch[len(batch)-1]
-			batch = c.Names(last.Address+1, message.MaxNameBatch)
+			batch, err = h.namesFrom(id, last.Address+1, message.MaxNameBatch)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -63,11 +68,11 @@ func (h *Heap) NamesOf(addresses []message.Addr) (map[message.Addr]string, error
 		if listed[a] != "" {
 			found[a] = listed[a]
 		} else if h.Record.MoreNames && slices.Contains(h.Record.Companies, id) {
-			c, err := h.state(id)
+			next, err := h.namesFrom(id, a, 1)
 			if err != nil {
 				return found, err
 			}
-			if next := c.Names(a, 1); len(next) > 0 && next[0].Address == a {
+			if len(next) > 0 && next[0].Address == a {
 				found[a] = next[0].Name
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/company/frame"
 	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
@@ -87,21 +88,39 @@ func (h *Heap) part(id message.CompanyID) (*part, error) {
 	return p, nil
 }
 
-// state reads all of a company except its memory. It converts the company's image to a Raft snapshot, and loads that.
-func (h *Heap) state(id message.CompanyID) (*company.Company, error) {
+// view calls f with all of a company except its memory. To read that, it converts the company's image to a Raft snapshot, and loads
+// it. If a bit has flipped in the loaded state, view discards it, so that the next call loads it again.
+func (h *Heap) view(id message.CompanyID, f func(*company.Company)) error {
 	p, err := h.part(id)
 	if err != nil {
-		return nil, err
+		return err
 	}
+	err = p.view(h.src, id, f)
+	if damage, ok := errors.AsType[*integrity.Damage](err); ok {
+		p.state = nil
+		return message.Errorf(message.Unavailable, "%v of the snapshot's copy in this process's memory; the snapshot is not affected; try again", damage)
+	}
+	return err
+}
+
+// view implements Heap.view, and returns any damage that it meets.
+func (p *part) view(src image.Source, id message.CompanyID, f func(*company.Company)) (err error) {
+	defer integrity.Catch(&err)
 	if p.state == nil {
 		var b bytes.Buffer
-		err = p.WriteTo(&b, h.src, false) // false: without the memory
-		if err == nil {
-			p.state, err = company.Load(&b, company.Config{ID: id})
+		if err := p.WriteTo(&b, src, false); err != nil { // false: without the memory
+			return err
+		}
+		if p.state, err = company.Load(&b, company.Config{ID: id}); err != nil {
+			return err
 		}
 	}
-	return p.state, err
+	f(p.state)
+	return nil
 }
+
+// load reads all of a company except its memory.
+func (h *Heap) load(id message.CompanyID) error { return h.view(id, func(*company.Company) {}) }
 
 // Find describes the allocation that holds an address.
 func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
@@ -109,15 +128,18 @@ func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
 	if !ok {
 		return message.Allocation{}, message.Errorf(message.NotAllocated, "%s is not a heap address", a)
 	}
-	state, err := h.state(id)
-	if err != nil {
-		return message.Allocation{}, err
-	}
 
 	m := message.New(message.DUMP) // asks the company to describe the allocation at an address
 	m.Company, m.Address = id, a
-	x := state.Read(m) // the reply
-	extent, _ := state.Extent(x.Address)
+	var x *message.Message // the reply
+	var extent company.Extent
+	err := h.view(id, func(c *company.Company) {
+		x = c.Read(m)
+		extent, _ = c.Extent(x.Address)
+	})
+	if err != nil {
+		return message.Allocation{}, err
+	}
 	return message.Allocation{Address: x.Address, Size: x.Size, State: message.Allocated, Blocks: x.Blocks, Handle: extent.Handle}, x.Err()
 }
 
@@ -194,16 +216,14 @@ func (h *Heap) Table(from message.Addr) iter.Seq2[message.Allocation, error] {
 // tableOf lists the allocations whose home is one company. An allocation's home is the company that has its first block.
 func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[message.Allocation, error] {
 	return func(yield func(message.Allocation, error) bool) {
-		state, err := h.state(id)
-		if err != nil {
-			yield(message.Allocation{}, err)
-			return
-		}
-
 		const batchSize = 1024
 		at := max(from, id.Base())
 		for {
-			all := state.Extents(at, batchSize) // the company's blocks from at on
+			var all []company.Extent // the company's blocks from at on
+			if err := h.view(id, func(c *company.Company) { all = c.Extents(at, batchSize) }); err != nil {
+				yield(message.Allocation{}, err)
+				return
+			}
 			for _, x := range all {
 				if x.Blocks == nil { // not the home of an allocation
 					continue
@@ -229,12 +249,9 @@ func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[messag
 }
 
 // Need returns the capacity that a company of the snapshot needs when it is restored.
-func (h *Heap) Need(id message.CompanyID) (uint64, error) {
-	state, err := h.state(id)
-	if err != nil {
-		return 0, err
-	}
-	return state.Status().PageBytes, nil
+func (h *Heap) Need(id message.CompanyID) (need uint64, err error) {
+	err = h.view(id, func(c *company.Company) { need = c.Status().PageBytes })
+	return need, err
 }
 
 // Capacity returns the capacity that a company had, which is an upper bound of Need. Unlike Need, it does not read all keys and
@@ -272,7 +289,7 @@ func (f *firstFrame) Write(p []byte) (int, error) {
 // looks for missing chunks and invalid content.
 func (h *Heap) Verify() (bytes uint64, err error) {
 	for _, id := range h.Record.Companies {
-		if _, err := h.state(id); err != nil {
+		if err := h.load(id); err != nil {
 			return bytes, err
 		}
 		p := h.parts[id]

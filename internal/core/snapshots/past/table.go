@@ -22,11 +22,7 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 
 	// Use the company's state if it is already loaded, or if the snapshot has no separate tree of keys (p.Keys is 0).
 	if p.Keys == 0 || p.state != nil {
-		state, err := h.state(id)
-		if err == nil {
-			state.KeyTree().Range(from, before, f)
-		}
-		return err
+		return h.view(id, func(c *company.Company) { c.KeyTree().Range(from, before, f) })
 	}
 
 	// Otherwise open the stored tree. It reads from the remote source, without going through the cache of pages.
@@ -53,7 +49,9 @@ func (h *Heap) Generation() (highest uint64, err error) {
 			return 0, err
 		}
 		if p := h.parts[id]; p.state != nil { // eachKey has loaded the state, as it does for a company without keys
-			highest = max(highest, p.state.VersionGeneration())
+			if err := h.view(id, func(c *company.Company) { highest = max(highest, c.VersionGeneration()) }); err != nil {
+				return 0, err
+			}
 			p.state = nil // the states of all companies together may not fit in memory
 		}
 	}

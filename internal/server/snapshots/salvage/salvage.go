@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/server/company/owner"
@@ -71,6 +72,19 @@ type salvager struct {
 // Write writes a snapshot file with all that survives in the data directories of a stopped cluster. now is the time that the
 // snapshot records. The error is Busy if a directory is in use, and InvalidArgument if they are not those of one cluster.
 func Write(w io.Writer, dirs []string, now time.Time) (*Report, error) {
+	report, err := salvage(w, dirs, now)
+	if isDamagedMemory(err) {
+		return nil, message.Errorf(message.Broken, "a bit has changed in the memory of this process (%v); the data directories are not affected; try again, or use another machine", err)
+	}
+	return report, err
+}
+
+// isDamagedMemory reports whether an error is about a state that has been loaded, and not about its files.
+func isDamagedMemory(err error) bool { return errors.As(err, new(*integrity.Damage)) }
+
+// salvage implements Write. Damage in a loaded state ends it, because falling back to another replica could lose writes.
+func salvage(w io.Writer, dirs []string, now time.Time) (_ *Report, err error) {
+	defer integrity.Catch(&err)
 	s := &salvager{transactions: newTransactions(), names: map[string]message.Name{}}
 	defer func() {
 		for _, c := range s.closers {

@@ -88,7 +88,8 @@ func (s *salvager) choose(id message.CompanyID, name string, all []replica, load
 		attempt := &source{id: id, replica: &r}
 		err := load(attempt)
 		switch {
-		case message.CodeOf(err) == message.Unsupported: // do not fall back to an older replica, which would lack newer writes
+		case message.CodeOf(err) == message.Unsupported || isDamagedMemory(err):
+			// Do not fall back to an older replica, which would lack newer writes.
 			return nil, err
 		case err != nil:
 			r.Damage = err // r shares its Stored with all, so judge no longer counts this replica as intact

@@ -7,6 +7,7 @@
 //	KEYVIEWS2  A node keeps at most maxViews views of each company, and releases a view that has not been read for idleLimit,
 //	           or for contendedIdleLimit if another needs its place.
 //	KEYVIEWS3  A slow request never replaces the view of a later one. Its client has given up on it, and may have unlocked the table.
+//	KEYVIEWS4  A view of a replica that has been withdrawn for damage returns no more rows. Its client then begins again.
 //
 // The client makes the views of several companies agree: see Store.ReadAll in client/internal/kv. Each request has a goroutine, and
 // their number is bounded.

@@ -31,7 +31,8 @@ type viewID struct {
 
 type view struct {
 	*company.KeyView
-	used time.Time
+	replica *owner.Replica // whose memory it shares
+	used    time.Time
 }
 
 type server struct {
@@ -173,7 +174,7 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	if refused != nil {
 		return refused.Answer(m), nil
 	}
-	s.views[id] = &view{v, time.Now()}
+	s.views[id] = &view{v, r, time.Now()}
 	a := m.Answer(message.Done, "")
 	a.Value = uint64(s.host.ID()) // the view exists only on this node, so the client must read it here
 	return a, nil
@@ -198,13 +199,21 @@ func (s *server) makeRoom(c message.CompanyID) bool {
 func (s *server) read(m *message.Message) (*message.Message, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := s.views[viewID{m.Company, m.Token}]
+	id := viewID{m.Company, m.Token}
+	v := s.views[id]
 	if v == nil {
 		return nil, message.Errorf(message.Missing, "node %s no longer has the export's view of company %s", s.host.ID(), m.Company)
 	}
 	v.used = time.Now()
+
+	var rows []byte
+	var more bool
+	err := v.replica.Guard(message.FoundByRead, func() { rows, more = v.Rows(m.Data, m.Size) }) // Data says where to continue
+	if err != nil || v.replica.Withdrawal() != nil {                                            // KEYVIEWS4
+		s.release(id)
+		return nil, message.Errorf(message.Missing, "node %s is repairing its damaged replica of company %s, and has discarded the export's view", s.host.ID(), m.Company)
+	}
 	a := m.Answer(message.Done, "")
-	rows, more := v.Rows(m.Data, m.Size) // Data says where to continue
 	a.Data = rows
 	message.Set(a, message.PinReadReply{RowBytes: uint64(len(rows)), More: more})
 	return a, nil
