@@ -108,10 +108,12 @@ func inked(colour string, lines []string) (escaped []string) {
 	return escaped
 }
 
-// clusterHeading returns the counts of nodes and companies, and the verdict.
+// clusterHeading returns the counts of nodes and companies, the verdict and, in the lines that remain, the latest repair.
 func clusterHeading(s picture.State, letters int) []string {
 	counts := plural.Count(len(s.Nodes), "node") + unhealthyText(s) + "; " + plural.Count(len(shards(s)), "company")
-	return append([]string{bold(plain(counts))}, inked(inkOf(s.State), verdict(s, letters))...)
+	lines := verdict(s, letters)
+	repair := repairNote(s, letters, maxVerdictLines-len(lines))
+	return slices.Concat([]string{bold(plain(counts))}, inked(inkOf(s.State), lines), inked(inkOrange, repair))
 }
 
 // wrapLegend explains the signs in a table that has been drawn, and the lines of the network.

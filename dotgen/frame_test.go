@@ -41,7 +41,8 @@ var longText = strings.Repeat("a long explanation, with 10 words and more; ", 20
 func troubled(nodes int) picture.State {
 	s := cluster(nodes, map[int]string{0: "dead", 1: "paused", 2: "silent", 3: "starting"})
 	s.Verdict = longText
-	marks := []picture.Mark{picture.Asks, picture.Grants, picture.Cut, picture.Joins, picture.Leaves, picture.Behind, picture.Away}
+	marks := []picture.Mark{picture.Asks, picture.Grants, picture.Cut, picture.Joins, picture.Leaves, picture.Behind, picture.Away,
+		picture.Damaged, picture.Disputed}
 	for i := range s.Companies {
 		c := &s.Companies[i]
 		c.Why = longText
@@ -69,6 +70,11 @@ func TestFaultsDoNotEnlargeTheCluster(t *testing.T) {
 			sameSize(t, DrawCluster(cluster(nodes, nil)), DrawCluster(troubled(nodes)))
 		})
 	}
+	t.Run("a repair", func(t *testing.T) {
+		s := cluster(3, nil)
+		s.Repairs = []health.Repair{{Text: longText}}
+		sameSize(t, DrawCluster(cluster(3, nil)), DrawCluster(s))
+	})
 	t.Run("added nodes", func(t *testing.T) {
 		sameSize(t, DrawCluster(picture.State{}), DrawCluster(cluster(3, nil)), DrawCluster(cluster(12, nil)))
 	})

@@ -73,7 +73,7 @@ func heapTitle(sections []section) string {
 	return text
 }
 
-// header draws the title, the legend and the cluster's verdict.
+// header draws the title, the legend, the cluster's verdict and, in the lines that remain, the latest repair.
 func (d *heapDrawing) header(sections []section, s picture.State) {
 	title := heapTitle(sections)
 	if len(s.Nodes) > 0 {
@@ -87,6 +87,7 @@ func (d *heapDrawing) header(sections []section, s picture.State) {
 		lines = lines[:verdictLines]
 		lines[verdictLines-1] += " …"
 	}
+	repair := repairNote(s, letters-2, verdictLines-len(lines))
 
 	d.line(0, headerHeight-lineGap)
 	d.addTable(0, sheetWidth, fmt.Sprintf(`id="allocations",fontsize=%d`, textFont), func(t *table) {
@@ -100,7 +101,10 @@ func (d *heapDrawing) header(sections []section, s picture.State) {
 		for _, line := range lines {
 			row(textHeight, bold(coloured(inkOf(s.State), plain(fit(line, letters)))))
 		}
-		if missing := verdictLines - len(lines); missing > 0 {
+		for _, line := range inked(inkOrange, repair) {
+			row(textHeight, line)
+		}
+		if missing := verdictLines - len(lines) - len(repair); missing > 0 {
 			row(missing*textHeight, "")
 		}
 	})

@@ -187,6 +187,9 @@ func (m *matrix) marks(c picture.Company) {
 		case picture.Away:
 			fill = fillRed
 			text = coloured(inkRed, signAway)
+		case picture.Damaged, picture.Disputed:
+			fill = fillRed
+			text = m.wordOrSign(about)
 		case picture.Owns, "":
 			fill = fillOwn
 			text = signOwns
@@ -213,10 +216,14 @@ var signs = map[string]string{
 	"leaving":       "−",
 	"catching up":   "»",
 	"cut off":       "/",
+	"damaged":       "!",
+	"disputed":      "≠",
 }
 
 // glosses explain the words that do not explain themselves.
 var glosses = map[string]string{
+	"damaged":       "out of service until it is repaired",
+	"disputed":      "differs from other owners",
 	"joining":       "a new replica, without a vote yet",
 	"pre-candidate": "asks whether it could win an election",
 }
@@ -288,7 +295,7 @@ func problemText(c picture.Company) (ink, text string) {
 			continue
 		}
 		voters++
-		if o.Mark == picture.Away {
+		if !o.Mark.Serves() {
 			away++
 		}
 	}

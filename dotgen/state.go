@@ -97,6 +97,28 @@ func verdict(s picture.State, letters int) (lines []string) {
 	return lines
 }
 
+// repairNote wraps the sentence about the latest case of damage into at most maxLines lines. It prefers a case that is still open.
+func repairNote(s picture.State, letters, maxLines int) []string {
+	if len(s.Repairs) == 0 || maxLines <= 0 {
+		return nil
+	}
+	rank := func(r health.Repair) int {
+		if r.Stage.Complete() {
+			return 0
+		}
+		return 1
+	}
+	shown := slices.MaxFunc(s.Repairs, func(a, b health.Repair) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.FoundMS, b.FoundMS), cmp.Compare(a.Text, b.Text)) // DOTGEN1
+	})
+
+	text := shown.Text
+	if others := len(s.Repairs) - 1; others > 0 {
+		text += "; " + plural.Count(others, "other case") + " of damage"
+	}
+	return wrapInto(text, letters, maxLines)
+}
+
 // ifKnown returns text, which is a figure about the company, or "?" if no owner has reported the company's state.
 func ifKnown(c picture.Company, text string) string {
 	if c.Unknown {

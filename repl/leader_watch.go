@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 const (
@@ -15,8 +16,8 @@ const (
 	leaderPollTimeout  = 3 * time.Second // a poll has to wait for paused nodes
 )
 
-// leaderWatch polls every second whether each company has a leader, and whether one is held. It pauses while a command runs, so that a
-// trace shows only the command's messages.
+// leaderWatch polls every second whether each company has a leader, whether one is held, and whether a node has found damage. It
+// pauses while a command runs, so that a trace shows only the command's messages.
 type leaderWatch struct {
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
@@ -25,6 +26,9 @@ type leaderWatch struct {
 	ownerMissing bool   // at the last poll, an owner did not answer
 
 	others *otherWriters // is polled too
+
+	repairs *repairNotes
+	con     *Console // prints those notes
 
 	pollNow chan struct{} // asks for a poll before the next tick
 
@@ -38,9 +42,16 @@ type leaderWatch struct {
 type leaderReport func(leaderless bool, held *message.CompanyID)
 
 // newLeaderWatch starts the polling goroutine, which calls report, and calls ownerDown when an owner stops answering. stop ends it.
-func newLeaderWatch(ctx context.Context, heap Heap, others *otherWriters, report leaderReport, ownerDown func()) *leaderWatch {
+func newLeaderWatch(ctx context.Context, heap Heap, con *Console, others *otherWriters, report leaderReport, ownerDown func()) *leaderWatch {
 	ctx, cancel := context.WithCancel(ctx)
-	w := &leaderWatch{cancel: cancel, others: others, ownerDown: ownerDown, pollNow: make(chan struct{}, 1)}
+	w := &leaderWatch{
+		cancel:    cancel,
+		others:    others,
+		ownerDown: ownerDown,
+		repairs:   newRepairNotes(time.Now()),
+		con:       con,
+		pollNow:   make(chan struct{}, 1),
+	}
 	w.wait.Go(func() {
 		tick := time.NewTicker(leaderPollInterval)
 		defer tick.Stop()
@@ -78,6 +89,10 @@ func (w *leaderWatch) poll(ctx context.Context, heap Heap, report leaderReport) 
 	})
 	if ctx.Err() != nil || err != nil {
 		return
+	}
+
+	for _, text := range w.repairs.news(companies) {
+		w.con.Say(format.Yellow, "note: "+text)
 	}
 
 	missing := slices.ContainsFunc(companies, func(c client.Company) bool { return c.Missing > 0 })

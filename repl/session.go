@@ -62,7 +62,7 @@ func runTerminal(ctx context.Context, o Options) int {
 		}
 	}
 	onOwnerDown := func() { s.replacements.arm(o.Heap, con) }
-	w := newLeaderWatch(ctx, o.Heap, s.otherWriters, onPoll, onOwnerDown)
+	w := newLeaderWatch(ctx, o.Heap, con, s.otherWriters, onPoll, onOwnerDown)
 	defer w.stop()
 	s.pauseLeaderWatch = w.pause
 

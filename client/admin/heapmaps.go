@@ -189,7 +189,7 @@ func sourceOf(c picture.Company) mapVersion {
 	}
 
 	for _, o := range c.Owners {
-		if o.Mark == picture.Away || !c.IsVoter(o) { // Away: it does not answer, or does not serve
+		if !o.Mark.Serves() || !c.IsVoter(o) {
 			continue
 		}
 		if v.node == message.NoNode || o.Mark != picture.Behind { // prefer an owner that is not behind

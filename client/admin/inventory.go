@@ -37,6 +37,8 @@ type Company struct {
 	InTables uint64 `json:"-"`
 	// Held is set while the company is under the injected fault `raft hold`.
 	Held bool `json:"held,omitempty"`
+	// Repairs are the cases of damage in its replicas that are open or recent.
+	Repairs []health.Repair `json:"repairs,omitempty"`
 	// Occupied is the part of the capacity that the company cannot give up. Unlike Used, it counts partly used pages in full.
 	Occupied uint64 `json:"-"`
 	// Loading is set if the owner that reported the usage is busy with long work, so that it may not have all the data yet.
@@ -229,6 +231,15 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 	out := make([]Company, len(d.Companies))
 	for i, c := range d.Companies {
 		out[i] = describeCompany(d, c, statuses)
+	}
+
+	// Ask every node, because one that has found damage may have ceased to be an owner.
+	for _, n := range d.Nodes {
+		for _, r := range health.RecentRepairs(statuses[n.ID]) {
+			if int(r.Company) < len(out) { // the node may know a newer directory
+				out[r.Company].Repairs = append(out[r.Company].Repairs, r)
+			}
+		}
 	}
 	return out, ctx.Err()
 }

@@ -19,6 +19,7 @@ func companyNotes(companies []client.Company) (notes []string) {
 			notes = append(notes, moveNote(x.ID, m))
 		}
 		notes = append(notes, shortageNotes(x)...)
+		notes = append(notes, damageNotes(x)...)
 	}
 	return notes
 }
@@ -34,10 +35,21 @@ func briefCompanyNotes(companies []client.Company, d *message.Directory) (notes 
 				notes = append(notes, moveNote(x.ID, m))
 			}
 		}
+		notes = append(notes, damageNotes(x)...)
 	}
 
 	if note := capacityNote(d); note != "" {
 		notes = append(notes, note)
+	}
+	return notes
+}
+
+// damageNotes returns a note for each of a company's replicas that is out of service because of damage.
+func damageNotes(x client.Company) (notes []string) {
+	for _, r := range x.Repairs {
+		if !r.Stage.Complete() {
+			notes = append(notes, r.Text)
+		}
 	}
 	return notes
 }

@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
 
@@ -31,5 +32,18 @@ func TestBriefCompanyNotes(t *testing.T) {
 	}
 	if got := briefCompanyNotes(companies, d); !slices.Equal(got, want) {
 		t.Errorf("the notes are %q, want %q", got, want)
+	}
+}
+
+func TestCompanyNotesNameOnlyOpenRepairs(t *testing.T) {
+	complete := health.DescribeRepair(0, message.Repair{Company: 1, Stage: message.Reloaded})
+	open := health.DescribeRepair(2, message.Repair{Company: 1, Stage: message.Replacing})
+	companies := []client.Company{{ID: 1, Repairs: []health.Repair{complete, open}}}
+
+	want := []string{open.Text}
+	for _, got := range [][]string{companyNotes(companies), briefCompanyNotes(companies, nil)} {
+		if !slices.Equal(got, want) {
+			t.Errorf("the notes are %q, want %q", got, want)
+		}
 	}
 }

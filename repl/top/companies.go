@@ -27,6 +27,8 @@ var signs = []struct {
 	{picture.Behind, "~", "lagging", plain},
 	{picture.Joins, "+", "joining", plain},
 	{picture.Leaves, "-", "leaving", plain},
+	{picture.Damaged, "!", "damaged", bad},
+	{picture.Disputed, "#", "disputed", bad},
 }
 
 // signOf returns the symbol for an owner's state.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/company/verdict"
 	"dmalloc/message"
 )
 
@@ -164,7 +165,7 @@ func (ev *evaluator) disputeAdvice(c Company) string {
 	if len(c.Missing) > 0 {
 		return restartAdvice([][]message.NodeID{c.Missing}, ev.states, ev.v.Faults) + " to break the tie"
 	}
-	return "keep the leader's copy: run `kill ID` and `revive ID --wipe` for each other owner in turn"
+	return verdict.Advice(c.ID, len(c.Owners))
 }
 
 // awaitsRepair reports whether damage is all that keeps a company's reachable owners from serving.

@@ -29,15 +29,16 @@ const (
 //	EVENT2  The order of the reports does not matter, and states may arrive infrequently.
 //	EVENT3  Events and their IDs are ordered by time. An event has the same ID on every node.
 //
-// Each call of Tell looks for five kinds of events:
+// Each call of Tell looks for six kinds of events:
 //
 //	addLauncherEvents  entries of the launcher's event log
 //	addElections       new leaders, from the election records
+//	addRepairs         damage and its repair, from the nodes' lists of cases
 //	addVerdict         changes of the cluster's health
 //	addReachability    nodes that stop or resume answering
 //	addOwnerChanges    changes of a company's owners
 //
-// The first two come from logs, which every call may repeat. The other three come from comparing the state with earlier ones. To
+// The first three come from logs, which every call may repeat. The other three come from comparing the state with earlier ones. To
 // debounce such a change is to report it only once it has lasted for some time.
 type Timeline struct {
 	// The timeline itself.
@@ -99,6 +100,7 @@ func (tl *Timeline) Tell(s *State, eventLog []message.LauncherEvent, elections [
 
 	tl.addLauncherEvents(eventLog)
 	tl.addElections(elections)
+	tl.addRepairs(s.Repairs)
 	tl.addVerdict(s)
 	for i := range s.Nodes {
 		tl.addReachability(s, &s.Nodes[i])
@@ -236,6 +238,22 @@ func (tl *Timeline) addElections(all []message.Tenure) {
 		clear(tl.seenLeaders)
 		for _, t := range all {
 			tl.seenLeaders[leaderTerm{t.Company, t.Term}] = true
+		}
+	}
+}
+
+// addRepairs adds an event for the discovery of each case of damage, and one for the end of its repair.
+func (tl *Timeline) addRepairs(all []health.Repair) {
+	for _, r := range all {
+		found := r.Finding()
+		if r.Stage == message.Disputed {
+			found = r.Text
+		}
+		tl.add(Event{AtMS: r.FoundMS, Kind: "repair", Text: found})
+
+		if r.Stage.Complete() {
+			doneMS := max(r.DoneMS(), r.FoundMS+1) // events of one millisecond have no particular order
+			tl.add(Event{AtMS: doneMS, Kind: "repair", Text: r.Progress()})
 		}
 	}
 }

@@ -59,6 +59,7 @@ func Make(v View) State {
 		s.Companies = append(s.Companies, v.company(c))
 	}
 	s.Partial = r.Partial
+	s.Repairs = r.Repairs
 	s.Learn = v.Directory.Settings.Learn
 	s.Ops, s.P99US = v.ops()
 	s.Mesh, s.Links = v.links()
@@ -154,6 +155,10 @@ func (v View) company(c health.Company) Company {
 // several cases, so their order is the precedence of the marks.
 func mark(c health.Company, o message.Owner, votes *Votes) Mark {
 	switch {
+	case slices.Contains(c.Repairing, o.Node) && c.Disputed:
+		return Disputed
+	case slices.Contains(c.Repairing, o.Node):
+		return Damaged
 	case slices.Contains(c.Missing, o.Node) || slices.Contains(c.Broken, o.Node): // it does not answer, or answers and does not serve
 		return Away
 	case votes != nil && votes.Asks == o.Node: // it is the candidate

@@ -30,6 +30,8 @@ type State struct {
 	Links  []Link         `json:"links"`
 	Faults []health.Fault `json:"faults"` // the active injected faults
 	Events []Event        `json:"events"` // the most recent, oldest first
+	// Repairs are the cases of damage that are open or recent, oldest first.
+	Repairs []health.Repair `json:"repairs,omitempty"`
 }
 
 // Node is the state of a node.
@@ -89,16 +91,21 @@ type Mark string
 
 // The marks, in order of precedence.
 const (
-	Away   Mark = "away"   // does not answer, or does not serve
-	Asks   Mark = "asks"   // is a candidate or a pre-candidate
-	Grants Mark = "grants" // has granted it a vote or a pre-vote
-	Leads  Mark = "leads"
-	Cut    Mark = "cut"    // serves, and does not reach the leader or, without one, a majority
-	Joins  Mark = "joins"  // is a learner that is catching up
-	Leaves Mark = "leaves" // is being removed
-	Behind Mark = "behind" // votes, and is catching up
-	Owns   Mark = "owns"
+	Disputed Mark = "disputed" // differs from other owners, and no majority agrees
+	Damaged  Mark = "damaged"  // does not serve until it is repaired
+	Away     Mark = "away"     // does not answer, or does not serve
+	Asks     Mark = "asks"     // is a candidate or a pre-candidate
+	Grants   Mark = "grants"   // has granted it a vote or a pre-vote
+	Leads    Mark = "leads"
+	Cut      Mark = "cut"    // serves, and does not reach the leader or, without one, a majority
+	Joins    Mark = "joins"  // is a learner that is catching up
+	Leaves   Mark = "leaves" // is being removed
+	Behind   Mark = "behind" // votes, and is catching up
+	Owns     Mark = "owns"
 )
+
+// Serves reports whether an owner with this mark answers requests.
+func (m Mark) Serves() bool { return m != Away && m != Damaged && m != Disputed }
 
 // Votes is an election that has no winner yet.
 type Votes struct {
@@ -127,7 +134,7 @@ type Link struct {
 type Event struct {
 	ID   uint64 `json:"id"` // increases with time, with gaps; the same on every node; below 2^53
 	AtMS int64  `json:"at_ms"`
-	Kind string `json:"kind"` // node, leader, fault, verdict, drill, member
+	Kind string `json:"kind"` // node, leader, fault, verdict, drill, member, repair
 	Text string `json:"text"`
 }
 

@@ -17,7 +17,12 @@ const meanings = {
   joins: "joining",
   leaves: "leaving",
   behind: "catching up",
+  damaged: "damaged",
+  disputed: "disputed",
 };
+
+/** The marks of owners that answer no requests. */
+const notServing = ["away", "damaged", "disputed"];
 
 /** What the kinds of segments of a bar mean, in the order of the legend. @type {{[kind: string]: string}} */
 const segmentKinds = {
@@ -46,7 +51,7 @@ const explanation = "Each bar has its own scale, and sizes include padding. " +
 function remark(company, at) {
   const lost = company.lost_ms && !company.unknown ? ` for ${span(Math.max(0, at - company.lost_ms))}` : "";
   // An election says less than the reason if too few owners are left to win it.
-  if (!company.votes || company.owners.filter((o) => o.mark !== "away").length < company.votes.needs) {
+  if (!company.votes || company.owners.filter((o) => !notServing.includes(o.mark)).length < company.votes.needs) {
     return company.why ? `${company.state}${lost}: ${company.why}` : "";
   }
   const v = company.votes;

@@ -167,6 +167,8 @@ export const icons = {
   joins: "M7 3h2v4h4v2H9v4H7V9H3V7h4z",
   leaves: "M3 7h10v2H3z",
   behind: "M8 3a5 5 0 1 0 0 10A5 5 0 1 0 8 3zM8 5v6a3 3 0 0 1 0-6z",
+  damaged: "M9.500 1L3 9h4l-1 6 7-8.500H9z",
+  disputed: "M2 5h12v2H2zM2 9h12v2H2zM10 1.500l1.800.800L6 14.500l-1.800-.800z",
   paused: "M4.500 3h2.500v10H4.500zM9 3h2.500v10H9z",
   dead: "M4 2.600L8 6.600l4-4L13.400 4l-4 4 4 4-1.400 1.400-4-4-4 4L2.600 12l4-4-4-4z",
   silent: "M2 7h2.500v2H2zM6.750 7h2.500v2h-2.500zM11.500 7H14v2h-2.500z",
