@@ -641,7 +641,7 @@ func (f Config) isOtherCompany(id uint64) bool {
 // them. In all load functions, the arguments of r.num are the largest valid value and a name for error messages.
 func (c *Company) loadChanges(r *reader) {
 	c.loadKeys(r)
-	c.tables.dropped.Loaded = c.index // a snapshot does not say when keys were removed, so assume that it was just now
+	c.tables.dropped.NoteLoaded(c.index) // a snapshot does not say when keys were removed, so assume that it was just now
 
 	for n := r.num(maxPrepared, "number of prepared transactions"); n > 0 && r.err == nil; n-- {
 		c.loadPrepared(r)

@@ -99,6 +99,7 @@ func (c *Company) scrubPages(at *ScrubPosition, bytes int) (done bool) {
 }
 
 func (c *Company) scrubKeys(at *ScrubPosition, bytes int) (done bool) {
+	c.tables.dropped.Check()
 	at.Key, done = c.tables.keys.Scrub(at.Key, max(bytes, 1))
 	return done
 }

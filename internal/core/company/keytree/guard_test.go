@@ -237,6 +237,25 @@ func TestFlipSparesSnapshots(t *testing.T) {
 	}
 }
 
+func TestDropLogNoticesEveryFlip(t *testing.T) {
+	var d DropLog
+	d.NoteLoaded(5)
+	d.Note([]byte("key"), 7)
+	last := func() { d.Last(&message.Item{Key: []byte("key")}, 9) }
+	for region := range bitflip.Regions(&d) {
+		for bit := range 8 * region.Size {
+			region.Flip(bit)
+			if caught(last) == nil {
+				t.Fatalf("bit %d of %s has gone unnoticed", bit, region.Path)
+			}
+			region.Flip(bit)
+		}
+	}
+	if err := caught(last); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestNodesFillTheirSizeClasses(t *testing.T) {
 	const mallocHeader = 8 // of a large object with pointers
 	if leaf, inner := unsafe.Sizeof(leafBlock{})+mallocHeader, unsafe.Sizeof(node{}); leaf != leafBlockBytes || inner != innerNodeBytes {
