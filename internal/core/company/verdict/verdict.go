@@ -94,5 +94,5 @@ func Advice(id message.CompanyID, voters int) string {
 	case id != 0: // a wipe would leave no majority to admit the new replica
 		return fmt.Sprintf("give up one of the two copies: run `kill ID` for its node, and then `recover %s`", id)
 	}
-	return "stop the cluster, and rebuild it from one node's files with `dmalloc salvage`"
+	return "stop the cluster, and rebuild it from one node's files with `dmalloc snap salvage`"
 }
