@@ -204,14 +204,13 @@ func (c *Company) gather(m *message.Message) *message.Message {
 
 // GatherAt serves a GATHER at the leader's time now. It skips overdue keys: EXPIRY2.
 func (c *Company) GatherAt(m *message.Message, now uint64) *message.Message {
-	c.CheckFields()
 	if refused := c.cfg.checkBatch(m); refused != nil {
 		return refused.Answer(m)
 	}
 	if renamed := c.checkNames(m); renamed != nil {
 		return renamed.Answer(m)
 	}
-	return c.gatherWith(m, func(single *message.Message) *message.Message { return c.serveAt(single, now) })
+	return c.gatherWith(m, func(single *message.Message) *message.Message { return c.ReadAt(single, now) })
 }
 
 // gatherWith turns each element into a single READ or GET and passes it to read, until the reply is full. read may return nil to skip

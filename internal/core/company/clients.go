@@ -72,32 +72,35 @@ func clientAt(e *list.Element) *client {
 // clientRef is an item of the index of clients. The index is no map, because a map would miss an ID with a flipped bit without
 // notice, and that client's retries would be applied again.
 type clientRef struct {
-	id    message.ClientID
+	id    idWords
 	place *list.Element
 }
 
-// clientLess is some order of the IDs. No result depends on which.
-func clientLess(a, b clientRef) bool {
-	le := binary.LittleEndian
-	if x, y := le.Uint64(a.id[:]), le.Uint64(b.id[:]); x != y {
-		return x < y
-	}
-	return le.Uint64(a.id[8:]) < le.Uint64(b.id[8:])
+// idWords is a client's ID in the form that is fastest to compare.
+type idWords struct{ high, low uint64 }
+
+func refTo(id message.ClientID, place *list.Element) clientRef {
+	return clientRef{idWords{binary.BigEndian.Uint64(id[:8]), binary.BigEndian.Uint64(id[8:])}, place}
 }
 
-func (r clientRef) checksum() uint32 { return integrity.Hash(0).ID(r.id).Sum() }
+func clientLess(a, b clientRef) bool {
+	return a.id.high < b.id.high || (a.id.high == b.id.high && a.id.low < b.id.low)
+}
+
+func (r clientRef) checksum() uint32 { return integrity.Hash(0).Word(r.id.high).Word(r.id.low).Sum() }
 
 // replyWindow holds a client's stored replies. It is copied on write: one with an older gen is shared with a snapshot.
 type replyWindow struct {
 	gen     uint64 // clients.gen when the window was created
 	low     uint64 // the client has acknowledged all replies below this sequence number
 	replies replyList
-	sum     uint32 // of the numbers above, and the bounds of replies
+	sum     uint32 // of the numbers above, and those of replies
 }
 
 func (w *replyWindow) checksum() uint32 {
-	list := &w.replies
-	return integrity.Hash(0).Word(w.gen).Word(w.low).Word(uint64(list.head)).Word(uint64(len(list.buf))).Word(uint64(cap(list.buf))).Sum()
+	s := &w.replies
+	h := integrity.Hash(0).Word(w.gen).Word(w.low).Word(uint64(s.head)).Word(uint64(len(s.buf))).Word(uint64(cap(s.buf)))
+	return h.Word(s.highest).Sum()
 }
 
 // seal updates the checksum after a change, and returns w.
@@ -141,10 +144,19 @@ func (s *clients) len() int {
 	return s.lru.Len()
 }
 
+// placeOf returns a client's place in s.lru, or nil. The caller checks the client with clientAt.
+func (s *clients) placeOf(id message.ClientID) *list.Element {
+	if last := s.lru.Back(); last != nil && last.Value.(*client).id == id { // requests often come in a series from one client
+		return last
+	}
+	ref, _ := s.byID.Get(refTo(id, nil))
+	return ref.place
+}
+
 // find returns a client, or nil.
 func (s *clients) find(id message.ClientID) *client {
-	if ref, ok := s.byID.Get(clientRef{id: id}); ok {
-		return clientAt(ref.place)
+	if e := s.placeOf(id); e != nil {
+		return clientAt(e)
 	}
 	return nil
 }
@@ -158,20 +170,20 @@ func (s *clients) setWeight(weight int) {
 
 // touch marks a client as most recently used, adding it if necessary, and returns its window for writing.
 func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
-	ref, ok := s.byID.Get(clientRef{id: id})
-	if !ok {
+	e := s.placeOf(id)
+	if e == nil {
 		full := s.len() >= s.weight*MaxClients || (s.keepsHistory && s.len() >= s.weight*s.limit)
 		if full {
 			s.evict(s.lru.Front(), clock)
 		}
 		c := &client{id: id, w: (&replyWindow{gen: s.gen}).seal(), since: s.evicted.Replies}
 		c.seal()
-		ref = clientRef{id, s.lru.PushBack(c)}
-		s.byID.ReplaceOrInsert(ref)
+		e = s.lru.PushBack(c)
+		s.byID.ReplaceOrInsert(refTo(id, e))
 	}
 
-	s.lru.MoveToBack(ref.place)
-	c := clientAt(ref.place)
+	s.lru.MoveToBack(e)
+	c := clientAt(e)
 	c.lastSeen = clock
 	c.seal()
 	if c.w.gen != s.gen { // a snapshot shares the window, so copy it
@@ -251,7 +263,7 @@ func (s *clients) evict(e *list.Element, clock uint64) {
 	}
 
 	s.replyCount -= c.w.replies.len()
-	s.byID.Delete(clientRef{id: c.id})
+	s.byID.Delete(refTo(c.id, nil))
 }
 
 // expire evicts the clients that have been idle for longer than retention, and removes the tombstones that are as old.

@@ -250,19 +250,13 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 // ReadAt is Read at the leader's time now, in Unix milliseconds. It returns nil if the read meets an overdue key: the caller
 // must wait for a later entry and read again (EXPIRY2).
 func (c *Company) ReadAt(m *message.Message, now uint64) *message.Message {
-	c.CheckFields()
-	return c.serveAt(m, now)
-}
-
-// serveAt is ReadAt after CheckFields.
-func (c *Company) serveAt(m *message.Message, now uint64) *message.Message {
 	if c.anyOverdue(now) && c.meetsOverdue(m, now) {
 		return nil
 	}
 
 	// Read has no clock, so add the times to its reply: the time that is left for a GET, and the present time for a SCAN, whose
 	// rows have deadlines.
-	a := c.serve(m)
+	a := c.Read(m)
 	switch {
 	case m.Op == message.GET && Deadline(a) != 0:
 		got := a.GetReply()

@@ -25,9 +25,9 @@ func (c *Company) sumFields() uint32 {
 	return h.Sum()
 }
 
-// CheckFields calls integrity.Fail if a field of the company itself is damaged. The methods that read or apply requests call it,
-// and so do Snapshot and Scrub. The other methods that only read leave that to their caller, because entries use them too, and the
-// checksum is not up to date during an entry.
+// CheckFields calls integrity.Fail if a field of the company itself is damaged. Scrub and the methods that change the company call it.
+// Those that only read leave that to their caller, who needs one call for all that it reads under a lock. Entries use them too, and
+// the checksum is not up to date during an entry.
 func (c *Company) CheckFields() {
 	if c.fieldsSum != c.sumFields() {
 		integrity.Fail("the company's counters")

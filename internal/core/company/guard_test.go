@@ -130,7 +130,6 @@ func (d *rich) probes() (reads, changes []func() any) {
 	ask(msg(message.MAPS, nil))
 	reads = append(reads,
 		func() any {
-			d.CheckFields()
 			return []any{d.Status(), d.Pending(), d.Runs(), d.Names(0, 10), d.EndedNames()}
 		},
 		func() any { return saved(d.t, d.Snapshot()) },
@@ -211,7 +210,10 @@ func checkFlips(t *testing.T, random *rand.Rand, choose func(n int) int) {
 		scrubbed := damageIn(d.scrub)
 		for i, probe := range slices.Concat(reads, changes) {
 			var got any
-			damage := damageIn(func() { got = probe() })
+			damage := damageIn(func() {
+				d.CheckFields() // as an owner does
+				got = probe()
+			})
 			if damage == nil && !reflect.DeepEqual(got, want[i]) {
 				t.Errorf("bit %d of %s: probe %d gives %.200s, want %.200s", bit, path, i, fmt.Sprint(got), fmt.Sprint(want[i]))
 				break

@@ -14,12 +14,6 @@ const MaxTable = 1000
 
 // Read serves a read-only request: one whose row in operations has a read function.
 func (c *Company) Read(m *message.Message) *message.Message {
-	c.CheckFields()
-	return c.serve(m)
-}
-
-// serve is Read after CheckFields.
-func (c *Company) serve(m *message.Message) *message.Message {
 	if invalid := c.cfg.checkArguments(m); invalid != nil {
 		return invalid.Answer(m)
 	}

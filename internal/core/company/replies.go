@@ -14,8 +14,9 @@ import (
 //	buf: [ free … | the lowest … the highest ]
 //	               head
 type replyList struct {
-	buf  []storedReply
-	head int
+	buf     []storedReply
+	head    int
+	highest uint64 // no reply has a higher sequence number, so a new request needs no search
 }
 
 // storedReply is the compact form of a Result, and its fields are those of the Result with the same names. There may be a
@@ -125,10 +126,10 @@ func (s *replyList) len() int { return len(s.buf) - s.head }
 // find returns the index in stored where the reply to seq is or belongs, and whether it is there.
 func (s *replyList) find(seq uint64) (i int, found bool) {
 	replies := s.stored()
-	i = len(replies)
-	if i > 0 && replies[i-1].seq >= seq {
-		i, found = slices.BinarySearchFunc(replies, seq, func(a storedReply, seq uint64) int { return cmp.Compare(a.seq, seq) })
+	if seq > s.highest {
+		return len(replies), false
 	}
+	i, found = slices.BinarySearchFunc(replies, seq, func(a storedReply, seq uint64) int { return cmp.Compare(a.seq, seq) })
 
 	// A damaged number that has turned the search the wrong way is in one of the two replies between which the search ends.
 	if i > 0 {
@@ -144,6 +145,7 @@ func (s *replyList) find(seq uint64) (i int, found bool) {
 func (s *replyList) put(a storedReply) {
 	a.sum = a.checksum()
 	i, ok := s.find(a.seq)
+	s.highest = max(s.highest, a.seq)
 	if ok {
 		s.stored()[i] = a
 		return
@@ -180,4 +182,6 @@ func (s *replyList) drop(low uint64) int {
 	return n
 }
 
-func (s *replyList) clone() replyList { return replyList{buf: slices.Clone(s.stored())} }
+func (s *replyList) clone() replyList {
+	return replyList{buf: slices.Clone(s.stored()), highest: s.highest}
+}

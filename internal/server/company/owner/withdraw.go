@@ -112,7 +112,12 @@ func (c *machine) enter(by message.Finder, f func(Machine)) error {
 	if c.withdrawn() || c.replaying() {
 		return c.errWithdrawn()
 	}
-	return c.guard(by, func() { f(c.state) })
+	return c.guard(by, func() {
+		if heap, ok := c.state.(*Heap); ok {
+			heap.CheckFields() // f may call methods that leave this to their caller
+		}
+		f(c.state)
+	})
 }
 
 // guard calls f, which reads the state or a snapshot of it. If f meets damage, guard withdraws the replica and returns an error.
