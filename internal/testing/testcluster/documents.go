@@ -5,7 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"sync/atomic"
+	"reflect"
 	"testing"
 
 	"dmalloc/message"
@@ -67,9 +67,15 @@ func (c *Cluster) withLive() (*Cluster, context.Context) {
 	// Wait until all nodes know the namespace. A leader that does not would log its edits instead of merging them in memory.
 	for _, n := range c.Nodes {
 		c.Wait("the namespace at every node", func() bool {
-			// Read the node's own copy of the directory, which is an unexported field.
-			return Field[atomic.Pointer[message.Directory]](n, "directory").Load().Table("cursors") != nil
+			return cachedDirectory(n).Table("cursors") != nil
 		})
 	}
 	return c, ctx
+}
+
+// cachedDirectory returns a node's own copy of the directory. Both the field and its type are unexported.
+func cachedDirectory(n *node.Node) *message.Directory {
+	field := FieldValue(n, "directory")
+	cache := reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Interface()
+	return cache.(interface{ Load() *message.Directory }).Load()
 }
