@@ -38,10 +38,34 @@ func (t *tree) checkSector(p *page, i, at uint64, b []byte) {
 
 // checkBytes checks the sectors that contain the n bytes at the offset at in page i.
 func (t *tree) checkBytes(p *page, i, at, n uint64) {
+	// One CRC of a whole page takes about half as long as those of its sectors. If it differs, the loop finds the sector.
+	if n == size && integrity.Sum(p.data[:]) == p.sums.pageCRC(i) {
+		return
+	}
 	for from := at - at%sectorBytes; from < at+n; from += sectorBytes {
 		t.checkSector(p, i, from, p.data[from:from+sectorBytes])
 	}
 }
+
+// pageCRC derives the CRC of page i from the checksums of its sectors.
+func (sums *pageSums) pageCRC(i uint64) (crc uint32) {
+	for k, sum := range sums {
+		sectorCRC := sectorSum(sum, i, uint64(k)*sectorBytes) // sectorSum is its own inverse
+		crc = carried[0][byte(crc)] ^ carried[1][byte(crc>>8)] ^ carried[2][byte(crc>>16)] ^ carried[3][crc>>24] ^ sectorCRC
+	}
+	return crc
+}
+
+// carried[k][b] is what byte k of a CRC, if it is b, contributes to the CRC once another sector has been appended. A CRC is linear, so
+// that does not depend on the sector's contents.
+var carried = func() (table [4][256]uint32) {
+	for k := range table {
+		for b := range table[k] {
+			table[k][b] = integrity.Extend(uint32(b)<<(8*k), zeros[:sectorBytes]) ^ zeroCRC
+		}
+	}
+	return table
+}()
 
 // address returns a pointer as a number. The garbage collector does not move what is on the heap.
 func address[T any](p *T) uint64 { return uint64(uintptr(unsafe.Pointer(p))) }

@@ -245,6 +245,17 @@ func TestSumsDependOnlyOnTheContents(t *testing.T) {
 	}
 }
 
+// If pageCRC were wrong, reads would only be slower, which no other test notices.
+func TestPageCRC(t *testing.T) {
+	var s Store
+	p := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(p)
+	put(&s, 77*size, p)
+	if got, want := s.find(77).sums.pageCRC(77), integrity.Sum(p); got != want {
+		t.Errorf("derived %08x, want %08x", got, want)
+	}
+}
+
 // The tree and its checksums take little memory, however far apart the pages are.
 func TestMemoryPerPage(t *testing.T) {
 	slow.Skip(t)

@@ -36,3 +36,25 @@ func hot(tb testing.TB) []allocs.Operation {
 func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }
+
+// BenchmarkLarge copies ranges of 1 MiB, in a store that does not fit in the processor's caches.
+func BenchmarkLarge(b *testing.B) {
+	const total, step = 256 << 20, 1 << 20
+	var s Store
+	p := bytes.Repeat([]byte{1}, step)
+	for off := uint64(0); off < total; off += step {
+		_ = s.WriteAt(off, p)
+	}
+
+	var off uint64
+	b.Run("read", func(b *testing.B) {
+		for ; b.Loop(); off += step {
+			s.ReadAt(off%total, p)
+		}
+	})
+	b.Run("write", func(b *testing.B) {
+		for ; b.Loop(); off += step {
+			_ = s.WriteAt(off%total, p)
+		}
+	})
+}
