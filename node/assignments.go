@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -149,11 +150,11 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 }
 
 // dropUnassigned deletes the local replicas that have been removed, possibly while this node was down. A replica counts as removed
-// if the directory no longer lists it and its company confirms that it is not a member.
+// if the directory no longer lists it or is renewing it, and its company confirms that it is not a member.
 func (n *Node) dropUnassigned(d *message.Directory) {
 	var unconfirmed []replicaKey
 	for _, k := range slices.Clone(n.identity.Replicas) { // a copy, because dropReplica deletes from the list
-		if !k.Removed && !unlisted(d, k) { // k.Removed: an earlier call of dropReplica was interrupted
+		if !k.Removed && !unlisted(d, k) && !renewing(d, k) { // k.Removed: an earlier call of dropReplica was interrupted
 			continue
 		}
 
@@ -182,6 +183,12 @@ func (n *Node) dropUnassigned(d *message.Directory) {
 func unlisted(d *message.Directory, k replicaRecord) bool {
 	c := d.Company(k.Company)
 	return c != nil && k.Replica < c.Next && c.Owner(k.Replica) == nil // Next is the first replica ID that is not assigned yet
+}
+
+// renewing reports whether a new replica on this node is to take the place of a damaged one.
+func renewing(d *message.Directory, k replicaRecord) bool {
+	c := d.Company(k.Company)
+	return c != nil && ring.Renewing(c, k.Replica)
 }
 
 // checkMembership asks the companies in the background whether these replicas are still members, and marks the others as

@@ -23,6 +23,7 @@ import (
 	"dmalloc/internal/server/company/naming"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/company/recovery"
+	"dmalloc/internal/server/company/repair"
 	"dmalloc/internal/server/company/spill"
 	"dmalloc/internal/server/company/sqlview"
 	"dmalloc/internal/server/company/tasks"
@@ -81,7 +82,7 @@ type Node struct {
 	// The cached directory (directory.go).
 	directory       directoryCache
 	directorySource atomic.Pointer[message.Directory] // what adoptDirectory last copied, so that it can skip the same value
-	refreshing      wait.SingleTask // fetches the directory when a caller has a newer one
+	refreshing      wait.SingleTask                   // fetches the directory when a caller has a newer one
 
 	// services has the handlers and hooks of all services (services.go). The next two groups are those that the node also calls by name.
 	services service.Set
@@ -91,6 +92,7 @@ type Node struct {
 	transfers *leadership.Transfers
 	upgrade   *upgrade.Service
 	recovery  *recovery.Service
+	repairs   *repair.Service
 	resources *resources.Service
 	packer    *packer.Service
 

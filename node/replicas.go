@@ -66,6 +66,7 @@ func (n *Node) openLog() (err error) {
 		Failed:           n.fail,
 		Progress:         n.cfg.Progress,
 		OnLeader:         n.onLeaderChange,
+		OnWithdrawal:     n.repairs.Wake,
 		OnVote:           n.statusWatch.RecordVote,
 		OnBallot:         n.raftState.Count,
 		Recorder:         n.recorder,
@@ -138,17 +139,7 @@ func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assign
 			continue
 		}
 
-		assignment := owner.Assignment{
-			Company:         k.Company,
-			Generation:      k.Generation,
-			Replica:         k.Replica,
-			Voting:          !k.Joined,              // a replica that has joined always starts as a learner: see replicaRecord.Joined
-			Join:            k.Joined && !k.Started, // it was about to join when the node stopped
-			HasInitialState: k.HasInitialState,
-		}
-		if k.HasInitialState {
-			n.snapshots.AttachInitialState(&assignment) // if that state comes from a snapshot of the heap
-		}
+		assignment := n.assignmentOf(k)
 		if founds {
 			for _, o := range c.Owners {
 				assignment.Founders = append(assignment.Founders, message.Founder{Node: o.Node, Replica: o.Replica})
@@ -157,6 +148,22 @@ func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assign
 		all = append(all, assignment)
 	}
 	return all
+}
+
+// assignmentOf returns the assignment for a replica that the identity file lists, without its founders.
+func (n *Node) assignmentOf(k replicaRecord) owner.Assignment {
+	assignment := owner.Assignment{
+		Company:         k.Company,
+		Generation:      k.Generation,
+		Replica:         k.Replica,
+		Voting:          !k.Joined,              // a replica that has joined always starts as a learner: see replicaRecord.Joined
+		Join:            k.Joined && !k.Started, // it was about to join when the node stopped
+		HasInitialState: k.HasInitialState,
+	}
+	if k.HasInitialState {
+		n.snapshots.AttachInitialState(&assignment) // if that state comes from a snapshot of the heap
+	}
+	return assignment
 }
 
 // newMachine returns the state machine of a company, in the state before its first log entry.

@@ -41,6 +41,7 @@ func (n *Node) openServices() (err error) {
 	n.stalls = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now)
 
 	n.recovery = recovery.New(host{n}, n.cfg.Incarnation)
+	n.repairs = n.newRepairs()
 	n.upgrade = upgrade.New(host{n}, n.cfg.Supports)
 	n.registers = keeper.New(host{n}, func(token uint64) time.Time { return n.snapshots.LastAwaited(token) })
 	restarted := n.identity.Boot > 1 || n.cfg.Join
@@ -124,6 +125,7 @@ func (n *Node) openServices() (err error) {
 		master.Service(),
 		n.transfers.Service(),
 		n.upgrade.Service(),
+		n.repairs.Service(),
 
 		n.receipts.Service(),
 		n.lessor.Service(),

@@ -70,6 +70,7 @@ func (n *Node) Status() message.NodeStatus {
 		}
 	}
 
+	s.Repairs = n.repairs.Cases()
 	s.Unstarted = n.recovery.Unstarted(n.directory.Load().Companies...) // the replicas that have failed to start
 	// The data that the node still has to fetch. It is listed after the replicas, so that it covers each of them.
 	s.Missing = n.services.Missing()

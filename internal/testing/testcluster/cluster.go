@@ -82,6 +82,7 @@ type Cluster struct {
 	dir      string
 	machines map[message.NodeID]*machine // the host and disk on which each node runs, or has run last
 	wipes    map[message.NodeID]uint64   // how often each node's disk was replaced, which is its incarnation
+	damaged  sync.Map                    // has the IDs that were passed to ExpectDamage
 }
 
 // New starts a cluster and waits until every node is ready. It skips the test under -short. A test calls it inside Run.
@@ -277,6 +278,7 @@ func (c *Cluster) Stop(id message.NodeID) {
 	})
 	defer watchdog.Stop()
 
+	c.checkUndamaged(id)
 	c.Nodes[id].Close()
 	c.machines[id].disk.Close()
 	delete(c.Nodes, id)
