@@ -73,6 +73,11 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 
+	if refusal := n.compare.Refusal(m); refusal != nil { // the local replica has differed from another owner
+		answer(refusal)
+		return
+	}
+
 	// A planned stop waits for the requests for jobs, so they are counted until they are answered.
 	if m.Op == message.JOB || m.Op == message.JOBRUN {
 		counted := n.admitJob(m, answer)

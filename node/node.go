@@ -20,6 +20,7 @@ import (
 	"dmalloc/internal/server/cluster/placement"
 	"dmalloc/internal/server/cluster/resources"
 	"dmalloc/internal/server/cluster/upgrade"
+	"dmalloc/internal/server/company/compare"
 	"dmalloc/internal/server/company/naming"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/company/recovery"
@@ -93,6 +94,7 @@ type Node struct {
 	upgrade   *upgrade.Service
 	recovery  *recovery.Service
 	repairs   *repair.Service
+	compare   *compare.Service
 	resources *resources.Service
 	packer    *packer.Service
 

@@ -106,7 +106,7 @@ func (n *Node) reconcileReplica(state *reconcileState, r *owner.Replica) {
 		return
 	}
 
-	if sealed {
+	if sealed && !n.compare.AwaitsOwner(r.ID) {
 		audit := state.tick%membershipAuditTicks == 0 && !r.Held() // check even if the directory shows no change
 		n.placement.ReconcileMembership(r, audit)
 	}

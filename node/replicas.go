@@ -37,6 +37,7 @@ func (n *Node) openLog() (err error) {
 		HasJournal:    n.identity.Journal,
 		Leaving:       n.identity.beingDeleted(),
 		BeforeCompact: n.receipts.Sync,
+		SnapshotGate:  n.compare,
 
 		// The network.
 		Carrier:      host{n},

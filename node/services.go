@@ -9,6 +9,7 @@ import (
 	"dmalloc/internal/server/cluster/placement"
 	"dmalloc/internal/server/cluster/resources"
 	"dmalloc/internal/server/cluster/upgrade"
+	"dmalloc/internal/server/company/compare"
 	"dmalloc/internal/server/company/naming"
 	"dmalloc/internal/server/company/recovery"
 	"dmalloc/internal/server/documents/pagers"
@@ -84,6 +85,11 @@ func (n *Node) openServices() (err error) {
 		Probed:    n.latency.AddProbe,
 	})
 	n.packer = packer.New(host{n}, n.cfg.ReadCPU)
+	n.compare = compare.New(host{n}, compare.Config{
+		Period:  time.Duration(n.cfg.Settings.Thresholds.CompareMS) * time.Millisecond,
+		Repairs: n.repairs,
+		DiskLow: n.resources.DiskLow,
+	})
 
 	n.raftState = raftstate.New(host{n}, raftstate.Config{
 		Dir:        n.cfg.Dir,
@@ -126,6 +132,7 @@ func (n *Node) openServices() (err error) {
 		n.transfers.Service(),
 		n.upgrade.Service(),
 		n.repairs.Service(),
+		n.compare.Service(),
 
 		n.receipts.Service(),
 		n.lessor.Service(),

@@ -54,6 +54,11 @@ var Help = map[string]string{
 	"dmalloc_replicas_moved_total":         "Replica moves carried out by this node.",
 	"dmalloc_transactions_settled_total":   "Multi-company allocations that this node resolved because their client had disappeared.",
 
+	// The comparison of owners.
+	"dmalloc_comparisons_total":                "Fingerprints that this node has computed of its replicas, to compare them with the other owners.",
+	"dmalloc_comparison_milliseconds_total":    "Time that computing those fingerprints has taken.",
+	"dmalloc_raft_snapshots_unconfirmed_total": "Raft snapshots that this node has discarded, because no other owner confirmed the state in time.",
+
 	// Damage in replicas.
 	"dmalloc_damage_found_total": "Cases of damage in this node's replicas, by what found them: read, write, snapshot, scrub (the periodic check) or comparison (with other owners).",
 	"dmalloc_repairs_total":      "Damaged replicas that this node has repaired, by method: reloaded (from its own files) or replaced (by a copy from the other owners).",
