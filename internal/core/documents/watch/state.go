@@ -60,7 +60,9 @@ func (s *State) merged(r *message.FeedRow) *State {
 }
 
 // damaged reports whether a bit of the content has flipped. s may be nil.
-func (s *State) damaged() bool { return s != nil && s.Stored != nil && integrity.Sum(s.Stored) != s.sum }
+func (s *State) damaged() bool {
+	return s != nil && s.Stored != nil && integrity.Sum(s.Stored) != s.sum
+}
 
 // equal reports whether two states have the same content. It does not rely on the hashes, which could collide.
 func (s *State) equal(other *State) bool {
