@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/cluster/starts"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
@@ -20,6 +21,10 @@ import (
 // openLog opens the Raft logs, and connects package owner to the rest of the node. It starts no replica.
 func (n *Node) openLog() (err error) {
 	owner.LogTo(n.cfg.Log)
+	record, err := starts.Open(n.cfg.Dir, n.identity.Boot)
+	if err != nil {
+		return err
+	}
 
 	// After a restart, the directory does not show an upgrade until its log is replayed. Format below therefore returns at least
 	// the data format that the identity file has recorded.
@@ -28,6 +33,7 @@ func (n *Node) openLog() (err error) {
 		Node:        n.cfg.ID,
 		Incarnation: n.cfg.Incarnation,
 		Settings:    n.cfg.Settings,
+		Log:         n.cfg.Log,
 
 		// Storage.
 		Dir:           n.cfg.Dir,
@@ -35,6 +41,7 @@ func (n *Node) openLog() (err error) {
 		AwaitDisk:     n.cfg.AwaitDisk,
 		DiskLow:       n.resources.DiskLow,
 		HasJournal:    n.identity.Journal,
+		Starts:        record,
 		Leaving:       n.identity.beingDeleted(),
 		BeforeCompact: n.receipts.Sync,
 		SnapshotGate:  n.compare,

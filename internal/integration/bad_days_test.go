@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
-	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -107,36 +106,6 @@ func TestDeletedDataDirectoryStopsTheNode(t *testing.T) {
 		}
 		awaitFailure(c, 2, "were deleted or moved while it was running")
 	})
-}
-
-// Node 1 returns from a copy of its files and forms a majority with node 2, which was down. Node 0 then has committed entries that
-// the leader lacks.
-func TestDivergedLogStopsTheNode(t *testing.T) {
-	for _, later := range []int{1, 100} { // the leader's log is shorter than node 0's, or longer
-		testcluster.Subtest(t, fmt.Sprint(later), func(t *testing.T) {
-			c := testcluster.New(t, 3, testcluster.Companies(1))
-			time.Sleep(5 * time.Second)
-			c.Stop(2)
-			time.Sleep(5 * time.Second)
-			copied := c.Dir(1) + ".copy"
-			if err := os.CopyFS(copied, os.DirFS(c.Dir(1))); err != nil {
-				t.Fatal(err)
-			}
-			mallocMany(c, 50, 64)
-			time.Sleep(time.Second)
-			c.Stop(0)
-			c.Stop(1)
-			if err := cmp.Or(os.RemoveAll(c.Dir(1)), os.Rename(copied, c.Dir(1))); err != nil {
-				t.Fatal(err)
-			}
-			c.Start(1)
-			c.Start(2)
-			c.AwaitStart()
-			mallocMany(c, later, 128)
-			c.Start(0)
-			awaitFailure(c, 0, "the log of company 1 on node 0 contradicts the leader's")
-		})
-	}
 }
 
 func TestNearlyFullDiskRefusesGrowth(t *testing.T) {

@@ -197,6 +197,18 @@ func (c *Cluster) Start(id message.NodeID) *node.Node {
 // StartOn starts a node on l without announcing it.
 func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 	c.T.Helper()
+	c.check(c.startOn(id, l))
+	return c.Nodes[id]
+}
+
+// TryStart is like StartOn at a new address, but returns the error with which the node refuses to start.
+func (c *Cluster) TryStart(id message.NodeID) error {
+	c.T.Helper()
+	return c.startOn(id, c.Listen())
+}
+
+func (c *Cluster) startOn(id message.NodeID, l net.Listener) error {
+	c.T.Helper()
 	cfg := node.Config{
 		ID:          id,
 		Settings:    c.Settings,
@@ -237,8 +249,13 @@ func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 	if c.cfg.Node != nil {
 		c.cfg.Node(&cfg)
 	}
-	c.Nodes[id] = Must[*node.Node](c.T)(node.Start(cfg))
-	return c.Nodes[id]
+	n, err := node.Start(cfg)
+	if err != nil {
+		m.disk.Close()
+		return err
+	}
+	c.Nodes[id] = n
+	return nil
 }
 
 // Peers returns the addresses of the running nodes.

@@ -107,6 +107,20 @@ func copyDir(to, from string) error {
 	})
 }
 
+// CopyFiles copies the data directory of a node, which may be running, as a disk snapshot does. The result puts the copy in place
+// of the data directory, and must be called while the node is stopped.
+func (c *Cluster) CopyFiles(id message.NodeID) (putBack func()) {
+	c.T.Helper()
+	copied := filepath.Join(Must[string](c.T)(os.MkdirTemp(c.dir, "copy")), id.String())
+	synctest.Wait()
+	c.check(copyDir(copied, c.Dir(id)))
+	return func() {
+		c.T.Helper()
+		c.check(os.RemoveAll(c.Dir(id)))
+		c.check(copyDir(c.Dir(id), copied))
+	}
+}
+
 // Restart starts a stopped node at its old address. It does not wait for the node: see Ready.
 func (c *Cluster) Restart(id message.NodeID) *node.Node {
 	c.T.Helper()

@@ -69,12 +69,19 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	if err == nil {
 		err = t.validate(from, incarnation, batch)
 	}
+	var greeted *greeting
+	if err == nil {
+		greeted, err = decodeGreeting(payload)
+	}
 	if err != nil {
 		in.Refused.Add(1)
 		return
 	}
 
 	h := t.scheduler.h
+	if greeted != nil && !h.receiveGreeting(nodeAddr{from, incarnation}, greeted) { // either node's files are an old copy (OWNER26)
+		return
+	}
 	if h.diverged(batch.Requests) { // the leader's log contradicts ours, so the node is exiting (OWNER19)
 		return
 	}
@@ -102,6 +109,9 @@ func (h *Host) admit(m *pb.Message) bool {
 	r := h.findReplica(m.ShardID, m.To)
 	if r == nil { // no such replica runs here; Dragonboat deals with the message
 		return true
+	}
+	if !h.mayReceive(m) { // OWNER27
+		return false
 	}
 	if r.aged.Load() { // the user has run `raft timeout` during a hold, so Raft must not ignore vote requests
 		r.admitAged(m)
@@ -357,6 +367,7 @@ func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 	// A held replica's messages are already in the queue of its hold, so these copies are discarded.
 	b.Requests = c.t.scheduler.h.withoutHeld(b.Requests)
 	c.t.scheduler.observeOutgoing(c.to, b.Requests)
+	b.Requests = filterMessages(b.Requests, c.t.scheduler.h.maySend) // OWNER27
 	b.Requests = filterMessages(b.Requests, c.allow)
 	// Messages that only announce a commit index may wait for the next entry (notices.go).
 	b.Requests = c.t.scheduler.h.deferNotices(c.to, b.Requests)
@@ -375,7 +386,7 @@ func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 	}
 	c.t.traffic.count(c.lastSent, b.Requests, size)
 	c.t.observe(trace.Sent, c.to.node, b.Requests)
-	_ = c.t.owner.Carrier.SendRaft(c.to.node, c.to.incarnation, parts...)
+	_ = c.t.scheduler.h.sendBatch(c.to, parts...)
 	return nil
 }
 

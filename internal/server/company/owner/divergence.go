@@ -15,12 +15,33 @@ import (
 //
 // To detect this, each replica remembers its newest committed entry, and compares the leader's messages with it. The comparison
 // uses only memory, because it runs in the goroutine that reads a connection, which must not wait for the disk.
+//
+// The replica that has forgotten entries can notice it too, if the leader to which it acknowledged them still leads. That leader's
+// heartbeats commit entries beyond the end of the log, at which Dragonboat would panic.
 
 // lastCommitted is the newest entry that a replica knows to be committed.
 type lastCommitted struct {
 	mu          sync.Mutex
 	index, term uint64 // of the entry
 	raftTerm    uint64 // the replica's own term, which is at least the one in which the entry was committed
+	logEnd      uint64 // the highest index that the log has had since the replica started
+	logRead     bool   // the replica has read its log, so logEnd is known
+}
+
+// noteLogEnd records that the log reaches the given index.
+func (c *lastCommitted) noteLogEnd(index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.logEnd = max(c.logEnd, index)
+	c.logRead = true
+}
+
+// hasForgotten reports whether a heartbeat commits an entry that the log lacks. A leader commits only what the replica has
+// acknowledged, and the replica acknowledges only what it has saved.
+func (c *lastCommitted) hasForgotten(heartbeat *pb.Message) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.logRead && heartbeat.Term >= c.raftTerm && heartbeat.Commit > c.logEnd
 }
 
 // note records the replica's own term, raftTerm. It also records the committed entry with the given index and term, if that is
@@ -73,7 +94,11 @@ type commitObserver struct {
 // serves as the newest committed one.
 func (l commitObserver) ReadRaftState(shard, replica, after uint64) (raftio.RaftState, error) {
 	state, err := l.ILogDB.ReadRaftState(shard, replica, after)
-	if r := l.replica(shard, replica); r != nil && err == nil {
+	r := l.replica(shard, replica)
+	if r != nil {
+		r.committed.noteLogEnd(after + state.EntryCount) // also if there is no log yet
+	}
+	if r != nil && err == nil {
 		// The error can be ignored: Dragonboat has just read the same record, and an empty result changes nothing below.
 		snapshot, _ := l.GetSnapshot(shard, replica)
 		r.observed.Saved(state.State)
@@ -97,6 +122,10 @@ func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error 
 			r.observed.Saved(u.State)
 			r.machine.backlog.Saved(u)
 			r.committed.note(u.State.Term, index, term)
+			r.committed.noteLogEnd(index)
+			if n := len(u.EntriesToSave); n > 0 {
+				r.committed.noteLogEnd(u.EntriesToSave[n-1].Index)
+			}
 		}
 	}
 
@@ -115,33 +144,60 @@ func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error 
 	return nil
 }
 
-// diverged reports whether these or earlier messages contradict a committed entry of a local replica, and stops the node if so
+// diverged reports whether the messages show that a local replica or its leader has forgotten entries, and stops the node if so
 // (OWNER19). Raft must not get the messages then.
 func (h *Host) diverged(incoming []pb.Message) bool {
 	for i := range incoming {
 		m := &incoming[i]
 		r := h.findReplica(m.ShardID, m.To)
-		if r == nil || m.Type != pb.Replicate {
-			continue
-		}
-
-		index := r.committed.contradictedBy(m)
-		if index == 0 {
-			continue
-		}
-		alreadyReported := h.contradicted.Swap(true)
-		if !alreadyReported && h.cfg.Failed != nil {
-			h.cfg.Failed(divergenceError(r.ID, h.cfg.Node, index))
+		switch {
+		case r == nil:
+		case m.Type == pb.Replicate:
+			if index := r.committed.contradictedBy(m); index != 0 {
+				h.exitForGood(divergenceError(r.ID, h.cfg.Node, index, h.cfg.Dir))
+			}
+		case m.Type == pb.Heartbeat && r.committed.hasForgotten(m):
+			// The files need not be barred. The leader has the entries, and its successor will send them.
+			if !h.exiting.Swap(true) {
+				h.fail(forgottenError(r.ID, h.cfg.Node))
+			}
 		}
 	}
-	return h.contradicted.Load()
+	return h.exiting.Load()
 }
 
-func divergenceError(id message.CompanyID, node message.NodeID, index uint64) error {
+// exitForGood ends the node's part in Raft at once. It then bars the node's files from being started again, and stops the node.
+// It is called during a delivery, so Close has not begun to wait for the Host's goroutines.
+func (h *Host) exitForGood(why error) {
+	if h.exiting.Swap(true) {
+		return
+	}
+	h.tasks.Go(func() {
+		if err := h.cfg.Starts.Bar(why); err != nil {
+			h.cfg.Log.Warn("failed to record that the node must not start from these files again", "error", err)
+		}
+		h.fail(why)
+	})
+}
+
+func (h *Host) fail(why error) {
+	if h.cfg.Failed != nil {
+		h.cfg.Failed(why)
+	}
+}
+
+func divergenceError(id message.CompanyID, node message.NodeID, index uint64, dir string) error {
 	return message.Errorf(message.Corrupt,
-		"the log of company %s on node %s contradicts the leader's at entry %d, "+
-			"probably because another node was restored from a copy of its files; "+
-			"the cluster has lost the writes that only this node has; "+
-			"keep a copy of its data directory if you need them, and run `revive %[2]s --wipe`",
-		id, node, index)
+		"the log of company %s on node %s contradicts the leader's at entry %d: the other owners have forgotten acknowledged writes, "+
+			"probably because one of them was restored from a copy of its files, and this node may have the only copy of those writes; "+
+			"keep its data directory, and save the data with `dmalloc snap salvage FILE --data %s`; "+
+			"after `snap load FILE`, you can compare it with the cluster's data, and restore it",
+		id, node, index, dir)
+}
+
+func forgottenError(id message.CompanyID, node message.NodeID) error {
+	return message.Errorf(message.Corrupt,
+		"the log of company %s on node %s lacks entries that the node has acknowledged, as when its data directory is an older copy; "+
+			"the company's leader has them; use the node's newest data directory, or run `revive %[2]s --wipe`",
+		id, node)
 }

@@ -75,7 +75,8 @@
 //
 //	OWNER17 A write that was queued while this process was stalled is refused and has no effect, because it may be outdated.
 //	OWNER18 A leader steps down before Raft sees a message from a newer leader, however late Dragonboat reports the change.
-//	OWNER19 A node exits with one line that says why if its leader's log contradicts an entry that it knows to be committed.
+//	OWNER19 A node exits with one line that says why if its leader's log contradicts an entry that it knows to be committed, or
+//	    if its own log lacks an entry that it has acknowledged. In the first case, it does not start from these files again.
 //
 //	OWNER23 A replica whose state is damaged is withdrawn. It answers nothing from that state, applies nothing to it, and saves
 //	    and sends no snapshot. An entry that meets the damage has no result.
@@ -83,6 +84,7 @@
 //	OWNER25 A leader that is withdrawn, or that has applied none of its committed entries for some seconds, resigns.
 //
 // leaseguard.go states OWNER11 to OWNER16, and longlease.go OWNER20 to OWNER22, which make leader leases safe.
+// greeting.go states OWNER26, and rollcall.go OWNER27, which keep an old copy of a node's files from deciding an election.
 // acks.go states ACKS1 to ACKS3, which cover `--acks all`.
 //
 // # Other parts
@@ -109,8 +111,9 @@
 //
 // Each Replica has its proposal and read workers, and one goroutine each for lease renewal, resigning, key expiry and compacting
 // values. Replica.stop ends them. The Host has one goroutine that ticks, one that requests snapshots, one for OWNER21 and one
-// that waits for a disk failure. Close ends these and Dragonboat's own. After a disk failure, Close leaves Dragonboat running,
-// because goroutines that are blocked in it end only with the process.
+// that waits for a disk failure. Three more answer greetings, save the peers' starts, and hold the roll calls after a restart.
+// Close ends these and Dragonboat's own. After a disk failure, Close leaves Dragonboat running, because goroutines that are
+// blocked in it end only with the process.
 //
 // Next: package node, which starts the owners of one process.
 package owner

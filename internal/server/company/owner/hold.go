@@ -246,7 +246,7 @@ func (r *Replica) transmit(p *heldMessage) error {
 		t.scheduler.observeOutgoing(p.to, b.Requests)
 		t.observe(trace.Sent, p.To, b.Requests)
 	}
-	return t.owner.Carrier.SendRaft(p.to.node, p.to.incarnation, parts...)
+	return r.host.sendBatch(p.to, parts...)
 }
 
 // discard drops a message that was queued. The trace shows it as sent and then dropped, like a message that the network has

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"path/filepath"
 	"strconv"
@@ -25,6 +26,7 @@ import (
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/cluster/latency"
+	"dmalloc/internal/server/cluster/starts"
 	"dmalloc/internal/server/company/owner/catchup"
 	"dmalloc/internal/server/company/owner/rafttrace"
 	"dmalloc/internal/server/company/owner/tanlog"
@@ -41,10 +43,13 @@ type Config struct {
 	Node        message.NodeID
 	Incarnation uint64
 	Settings    message.Settings
-	Dir         string   // the directory for the Host's persistent files
-	Carrier     Sender   // sends Raft's messages to other nodes
-	Inbox       *Inbox   // receives theirs
-	Observer    Observer // is notified of the changes that the replicas apply
+	Dir         string       // the directory for the Host's persistent files
+	Carrier     Sender       // sends Raft's messages to other nodes
+	Inbox       *Inbox       // receives theirs
+	Observer    Observer     // is notified of the changes that the replicas apply
+	Log         *slog.Logger // may be nil
+	// Starts has the starts of this node and its peers, which reveal old copies of their files (OWNER26). It may be nil.
+	Starts *starts.Record
 
 	// OnLeader is called when a company's leader changes. node is NoNode while there is no leader. The calls come from Dragonboat's
 	// event goroutine, or from SetReplicaNodes if the leader's node was unknown before.
@@ -136,6 +141,8 @@ type Host struct {
 	meter     *catchup.Meter // reports the progress of long work
 	votes     *voteTracer    // calls Config.OnVote
 	scheduler *tickScheduler // gives the replicas their ticks
+	greeter   *greeter       // exchanges starts with the peers
+	rollCalls *rollCalls     // withhold the votes of restarted replicas until they have heard from the other voters
 	tracer    rafttrace.Tracer
 
 	// This node's owners, by company. Writers hold mu. Readers do not, because every request looks up its replica.
@@ -149,7 +156,7 @@ type Host struct {
 	closeMu sync.RWMutex // guards closed; info holds it for reading, so that Close waits for it
 	closed  bool         // Dragonboat is closing
 
-	contradicted atomic.Bool // a leader's log differs from a local one, so the node is exiting: see diverged
+	exiting atomic.Bool // this node or a leader has forgotten entries, so Raft gets no more messages (OWNER19, OWNER26)
 
 	holdMu sync.Mutex                        // orders the calls of Replica.setHeld
 	held   atomic.Pointer[message.CompanyID] // the company under `raft hold`, or nil
@@ -174,6 +181,12 @@ const (
 func (cfg *Config) setDefaults() {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Starts == nil {
+		cfg.Starts = new(starts.Record)
 	}
 	if cfg.Latency == nil {
 		cfg.Latency = latency.New(latency.Config{})
@@ -229,9 +242,11 @@ func Open(cfg Config) (_ *Host, err error) {
 	}
 
 	// Before this process started, each replica that has a log may have promised a leader not to vote for another (OWNER13).
+	// Its files may also have been replaced by an older copy (OWNER27).
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
 			h.guard.noteRestart(n.ShardID, h.madeLongPromises())
+			h.rollCalls.begin(replicaKey{n.ShardID, n.ReplicaID}, cfg.Settings.ElectionTimeout())
 		}
 	}
 
@@ -239,6 +254,9 @@ func Open(cfg Config) (_ *Host, err error) {
 	h.tasks.Go(h.longPromisesLoop)
 	h.tasks.Go(h.snapshotLoop)
 	h.tasks.Go(h.resignOnFailure)
+	h.tasks.Go(h.answerLoop)
+	h.tasks.Go(h.callLoop)
+	h.tasks.Go(h.saveStartsLoop)
 	return h, nil
 }
 
@@ -281,6 +299,8 @@ func newHost(cfg Config, disk *diskGuard) (*Host, error) {
 		disk:              disk,
 		meter:             disk.meter,
 		traffic:           &traffic{},
+		greeter:           newGreeter(),
+		rollCalls:         newRollCalls(),
 		stuckAfter:        stuckAfter,
 		snapshotGap:       cmp.Or(configuredGap, snapshotGap),
 	}
@@ -362,9 +382,15 @@ func (h *Host) Close() {
 	h.tasks.Wait()
 }
 
-// Progress reports whether the node is doing long work, such as loading a snapshot. text describes the work once it has lasted
-// for a second.
-func (h *Host) Progress() (text string, busy bool) { return h.meter.State() }
+// Progress reports whether the node is doing long work, such as loading a snapshot, or is delaying an election for a roll call.
+// text describes that once it has lasted for a second.
+func (h *Host) Progress() (text string, busy bool) {
+	text, busy = h.meter.State()
+	if delay := h.rollCalls.report.Load(); delay != nil {
+		return cmp.Or(text, *delay), true
+	}
+	return text, busy
+}
 
 // ReportRegisterMove reports the progress of moving the registers to other nodes. The Host does not do that work, but commands
 // that wait for replicas also wait for the registers, and they watch only Progress.
@@ -472,6 +498,7 @@ func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 		r.logReader.Store(&log)
 	}
 	r.keepActive() // a replica gets ticks only while it is active
+	wait.Signal(h.rollCalls.started)
 	return r, nil
 }
 
@@ -530,6 +557,7 @@ func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, repli
 	if running {
 		r.stop()
 	}
+	h.rollCalls.forget(replicaKey{shard, replica})
 
 	err := h.disk.run(func() error {
 		err := h.nh.StopReplica(shard, replica)
@@ -659,6 +687,9 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	delete(h.unresolvedLeaders, id) // this report replaces any earlier one
 	h.mu.Unlock()
 
+	if info.LeaderID != 0 {
+		h.rollCalls.noteLeader(replicaKey{info.ShardID, info.ReplicaID})
+	}
 	nodeUnknown := h.reportLeader(info)
 	if !nodeUnknown {
 		return

@@ -3,7 +3,6 @@ package owner
 import (
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 
 	"github.com/lni/dragonboat/v4/logger"
@@ -33,10 +32,6 @@ func (b *slogAdapter) Errorf(format string, args ...any) { b.l.Error(fmt.Sprintf
 // Panicf must panic, because Dragonboat relies on it not returning.
 func (b *slogAdapter) Panicf(format string, args ...any) {
 	s := fmt.Sprintf(format, args...)
-	if strings.HasPrefix(s, "invalid commitTo index") {
-		s += ": this node's log lacks entries that it has acknowledged, as when its data directory was restored from a copy; " +
-			"start it with an empty data directory"
-	}
 	b.l.Error(s)
 	panic(s)
 }

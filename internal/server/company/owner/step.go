@@ -111,14 +111,19 @@ func (r *Replica) allowBeats(on bool) {
 	r.withHold(func(x *hold) { x.beats = on })
 }
 
-// endTimer gives Raft the ticks that make its election or heartbeat timer expire. Dragonboat times requests out by the number
-// that a tick carries, so all of these ticks carry the same number, and no request times out.
+// endTimer gives Raft the ticks that make its election or heartbeat timer expire.
 func (r *Replica) endTimer(ctx context.Context) {
 	s := r.settle(ctx)
 	r.allowBeats(true)
+	r.giveTicks(s.Ticks) // as many as are left until the timer expires
+}
+
+// giveTicks gives Raft n extra ticks. Dragonboat times requests out by the number that a tick carries, so all of these ticks carry
+// the same number, and no request times out.
+func (r *Replica) giveTicks(n uint64) {
 	r.host.scheduler.update(func(time.Duration) []pb.Message {
-		tick := r.tickMessage(r.ticking.Ticks())               // the number of the last tick
-		return slices.Repeat([]pb.Message{tick}, int(s.Ticks)) // s.Ticks is how many are left until the timer expires
+		tick := r.tickMessage(r.ticking.Ticks()) // the number of the last tick
+		return slices.Repeat([]pb.Message{tick}, int(n))
 	})
 }
 

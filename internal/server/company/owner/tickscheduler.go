@@ -227,7 +227,7 @@ func (p *tickScheduler) send(to nodeAddr, msgs []pb.Message) {
 	if payload, err := b.Marshal(); err == nil {
 		p.h.traffic.other.Add(uint64(len(payload)))
 		p.h.tracer.Messages(trace.Sent, to.node, msgs)
-		_ = p.h.cfg.Carrier.SendRaft(to.node, to.incarnation, payload) // like any Raft message, it may be lost
+		_ = p.h.sendBatch(to, payload) // like any Raft message, it may be lost
 	}
 }
 
