@@ -269,7 +269,7 @@ func TestCopiesAreReportedByEveryService(t *testing.T) {
 		"raft state", "rebalance", "recorder", "registers", "resources", "runs", "status watch", "transfers", "upgrade",
 	}
 	reportedBy := map[string]string{"raft": "core", "journal": "core", "registers": "core", "snapshots": "snapshots", "receipts": "receipts"}
-	private := []string{"elections.json", "identity.json", "lock", "signing.key", "unflushed.json"}
+	private := []string{"elections.json", "identity.json", "lock", "receipts.syncs", "signing.key", "snapshots.syncs", "starts.json", "unflushed.json"}
 	testcluster.Run(t, func(t *testing.T) {
 		c := newMaintained(t, 1, 1)
 		asked, _ := client.WithReceipts(t.Context())

@@ -34,12 +34,12 @@ func TestReceiptsOfABackupAreNotMissing(t *testing.T) {
 		}
 		expectComplete()
 
-		// Older programs recorded such a root as a gap, perhaps in a generation that this cluster uses too.
+		// Older programs stored the edge of such a tree, perhaps in a generation that this cluster uses too.
 		c.Stop(2)
 		ok(conn.Malloc(asked, 8))(t)
 		var foreign translog.Edge
 		foreign.Append(translog.HashOf([]byte("a leaf of another cluster")))
-		ledger := ok(chunkstore.OpenLedger(filepath.Join(c.Dir(2), "receipts"), nil))(t)
+		ledger := ok(chunkstore.OpenLedger(chunkstore.LedgerConfig{Dir: filepath.Join(c.Dir(2), "receipts")}))(t)
 		check(t, errors.Join(ledger.Adopt(chunkstore.Tree{Company: 1, Generation: 1}, foreign), ledger.Sync(), ledger.Close()))
 		c.Restart(2)
 		expectComplete()

@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -299,14 +298,12 @@ func TestDamagedFileIsUndeleted(t *testing.T) {
 	})
 }
 
-func TestDamagedIndexOfARunningNodeIsReported(t *testing.T) {
+func TestDeletedStoreOfARunningNodeIsReplaced(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := newFragile(t, 3, 256<<10)
 		c.DamageSnapshotFiles(1, testcluster.AllFiles, testcluster.Delete)
-		r := c.awaitVerdict("node 1 cannot copy snapshot")
-		if warnings := strings.Join(r.Warnings, "\n"); !strings.Contains(warnings, "restart the node") {
-			t.Errorf("the warnings are %q, want the advice to restart the node", warnings)
-		}
+		time.Sleep(10 * time.Second)
+		c.wantRepaired(c.id)
 
 		c.Stop(1)
 		c.Ready(c.Restart(1))

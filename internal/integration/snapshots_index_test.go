@@ -102,12 +102,8 @@ func TestDamagedDirectoryIsFoundByAnUpload(t *testing.T) {
 		ok(c.Heap().SaveSnapshot(t.Context(), &file, c.id, "", nil))(t)
 		c.must(os.RemoveAll(filepath.Join(c.Dir(0), "snapshots")))
 
-		_, err := c.Heap().LoadSnapshot(t.Context(), &file, nil)
-		if err == nil || !strings.Contains(err.Error(), "restart the node") {
-			t.Errorf("LoadSnapshot = %v, want the advice to restart the node", err)
-		}
-		if r := c.status(); r.State == health.Healthy {
-			t.Errorf("the verdict is %q, want a degraded cluster", r.Verdict)
-		}
+		ok(c.Heap().LoadSnapshot(t.Context(), &file, nil))(t)
+		c.whileStopped(func(message.NodeID) {})
+		c.wantRepaired(c.id)
 	})
 }

@@ -45,11 +45,14 @@ type targetFile struct {
 	size int64
 }
 
-// snapshotsDir holds a node's heap snapshots. They are not corrupted, because a node starts without them and repairs them from
-// other nodes.
-const snapshotsDir = "snapshots"
+// isStore reports whether a name in a node's directory belongs to its store of snapshots or of receipts. Those are not corrupted,
+// because a node starts without them and repairs them from other nodes.
+func isStore(name string) bool {
+	store, _, _ := strings.Cut(name, ".")
+	return store == "snapshots" || store == "receipts"
+}
 
-// corruptibleFiles lists a node's data files in name order. It skips snapshots, system files, lock files, empty files, the
+// corruptibleFiles lists a node's data files in name order. It skips those stores, system files, lock files, empty files, the
 // copy of cluster.json and the election history, without which a node starts.
 func corruptibleFiles(dir string) (all []targetFile, err error) {
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -58,7 +61,7 @@ func corruptibleFiles(dir string) (all []targetFile, err error) {
 		}
 		if e.IsDir() {
 			// A foreign directory belongs to the system, or holds the files of an earlier incarnation.
-			skip := path == filepath.Join(dir, snapshotsDir) || (path != dir && isForeign(dir, e.Name()))
+			skip := path != dir && (isStore(e.Name()) || isForeign(dir, e.Name()))
 			if skip {
 				return fs.SkipDir
 			}
@@ -82,7 +85,7 @@ func corruptibleFiles(dir string) (all []targetFile, err error) {
 // isCorruptible reports whether the entry at path, in the node directory dir, is a data file that the node depends on.
 func isCorruptible(dir, path string, e fs.DirEntry) bool {
 	name := e.Name()
-	if isSystemFile(name) || !e.Type().IsRegular() {
+	if isSystemFile(name) || isStore(name) || !e.Type().IsRegular() {
 		return false
 	}
 	if path == filepath.Join(dir, clusterFile) || strings.HasPrefix(name, election.File) { // the node can start without these

@@ -6,10 +6,13 @@ import (
 	"testing"
 )
 
-// Corruption must keep a node from starting, so it never targets snapshots, however large they are.
+// Corruption must keep a node from starting, so it never targets snapshots or receipts, however large they are.
 func TestCorruptibleFiles(t *testing.T) {
 	dir := t.TempDir()
-	for name, size := range map[string]int{"raft/log": 100, "snapshots/000001.sst": 5000, "lock": 3, "identity.json": 50} {
+	for name, size := range map[string]int{
+		"raft/log": 100, "lock": 3, "identity.json": 50,
+		"snapshots/000001.sst": 5000, "snapshots.syncs": 12, "receipts/000001.sst": 5000, "receipts.damaged-1/000001.sst": 5000,
+	} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)

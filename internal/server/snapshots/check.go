@@ -2,9 +2,6 @@ package snapshots
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"path/filepath"
 
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/service"
@@ -26,7 +23,9 @@ func (s *Service) check(ctx context.Context, id string) (c message.Checked, err 
 		return c, nil
 	}
 
+	setAside := len(s.oldStores())
 	st, err := s.checkedStore()
+	c.Anew = len(s.oldStores()) > setAside // the opening has found damage
 	if err == nil {
 		err = st.VerifyIndex()
 	}
@@ -38,7 +37,7 @@ func (s *Service) check(ctx context.Context, id string) (c message.Checked, err 
 	}
 	if message.CodeOf(err) == message.Corrupt { // the index is damaged, not just chunks
 		c.Anew = true // tells the client that the node fetches everything again
-		return c, s.resetStore(ctx, st, err)
+		return c, s.replaceStore(st, err)
 	}
 	return c, err
 }
@@ -77,39 +76,4 @@ func (s *Service) recheckWithHeap(ctx context.Context, st *chunkstore.Store, id 
 	c.FromHeap = lost - min(lost, c.Lost)
 	c.Mended += c.FromHeap
 	return err
-}
-
-// resetStore empties a store whose index is corrupt, so that reconcile fetches everything again. Unless other nodes hold
-// every snapshot in full, it sets the store aside instead (SNAPSHOTS3). st is nil if the store could not be opened.
-func (s *Service) resetStore(ctx context.Context, st *chunkstore.Store, why error) error {
-	// Have the other nodes read their copies, so that the counts below include only intact ones.
-	if err := s.host.Heap().VerifySnapshots(ctx, message.AllSnapshots); err != nil {
-		return err
-	}
-	all, err := s.host.Heap().KeptElsewhere(ctx, s.host.ID()) // each snapshot, with the number of its copies on other nodes
-	if err != nil {
-		return err
-	}
-	for _, k := range all {
-		if k.Copies < 1 {
-			return s.setAside(st, why)
-		}
-	}
-
-	s.storeMu.Lock()
-	defer s.storeMu.Unlock()
-	switch {
-	case s.opened != st: // it has been replaced meanwhile
-		return nil
-	case st != nil:
-		err = st.Clear()
-	default:
-		err = os.RemoveAll(filepath.Join(s.host.Dir(), storeDir))
-	}
-	if err != nil {
-		return fmt.Errorf("discard corrupt snapshots: %w", err)
-	}
-	s.host.Log().Warn("this node's snapshots were corrupt; fetching them from other nodes", "error", why)
-	s.triggerReconcile()
-	return nil
 }

@@ -37,8 +37,8 @@
 //	SNAPSHOTS1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.
 //	SNAPSHOTS2  A snapshot is deleted only after a linearizable read of the directory shows that it is not listed,
 //	            and not if it was stored again since the collector selected it.
-//	SNAPSHOTS3  A corrupt store is emptied only if other nodes have just read every listed snapshot in full. Otherwise it is
-//	            set aside (setaside.go), and the node never deletes it.
+//	SNAPSHOTS3  A store that cannot be shown to be whole is set aside (setaside.go). The node deletes it only after the nodes
+//	            have just read an intact copy of every listed snapshot from their current stores.
 //	SNAPSHOTS4  A backup file is removed only if its name has this cluster's ID, and a later one is complete and durable.
 //	SNAPSHOTS5  A snapshot that a client has stored but not yet listed is kept for cutTTL, which starts again if the node
 //	            restarts. Clients try to list it for half that time.

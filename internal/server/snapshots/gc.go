@@ -93,8 +93,8 @@ func (s *Service) reconcile() time.Duration {
 	if err == nil {
 		err = s.collectGarbage(st, d)
 	}
-	if message.CodeOf(err) == message.Corrupt && s.resetStore(s.host.Context(), st, err) == nil {
-		return reconcileDelay // the corrupt store has been emptied or set aside, so start again
+	if message.CodeOf(err) == message.Corrupt && s.replaceStore(st, err) == nil {
+		return reconcileDelay // the damaged store has been set aside, so start again
 	}
 	if err != nil {
 		s.host.Log().Warn("snapshot garbage collection failed", "error", err)

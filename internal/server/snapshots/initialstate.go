@@ -102,10 +102,11 @@ func (s *Service) AttachInitialState(assignment *owner.Assignment) {
 	}
 
 	// The initial state may be in a store that has been set aside.
+	var source image.Source = st
 	l, found, err := st.Label(initialStateLabel(assignment.Company, assignment.Replica))
-	for _, old := range s.damagedStores() {
+	for _, old := range s.oldStores() {
 		if err == nil && !found {
-			st = old
+			source = old
 			l, found, err = old.Label(initialStateLabel(assignment.Company, assignment.Replica))
 		}
 	}
@@ -122,7 +123,7 @@ func (s *Service) AttachInitialState(assignment *owner.Assignment) {
 		if err != nil {
 			return nil, err // the label could not be read
 		}
-		src := fallbackSource{s, st}
+		src := fallbackSource{s, source}
 		got, err := src.Get(l.Roots)
 		if err != nil {
 			return nil, err
@@ -141,7 +142,7 @@ func (s *Service) AttachInitialState(assignment *owner.Assignment) {
 // fallbackSource reads chunks from the local store, and from other nodes if that fails.
 type fallbackSource struct {
 	service *Service
-	local   *chunkstore.Store
+	local   image.Source
 }
 
 func (x fallbackSource) Get(names []image.Name) ([]image.Piece, error) {

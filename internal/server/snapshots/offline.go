@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -18,32 +17,43 @@ import (
 
 // Offline reads snapshots from the data directories of stopped nodes. It implements [image.Source].
 type Offline struct {
-	stores    []*chunkstore.Store
+	stores    []storeReader
 	records   map[image.Name]message.SnapshotRecord // the decoded manifests, by snapshot ID
 	manifests map[image.Name][]byte                 // the same manifests, encoded
 }
 
 // OpenOffline opens the snapshot stores in dirs, read-only. Each of dirs is the data directory of a cluster, or of a
-// node that joined one. It skips a store that cannot be read, and passes the reason to tell.
+// node that joined one. It reads what it can of a damaged store, skips one that cannot be read, and passes the reasons to tell.
 func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 	o := &Offline{records: map[image.Name]message.SnapshotRecord{}, manifests: map[image.Name][]byte{}}
 	var found []string
+	var setAside []string // the nodes' earlier, damaged stores, which may still have chunks
 	for _, dir := range dirs {
 		if _, err := os.ReadDir(dir); err != nil {
 			return nil, message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", dir, errors.Unwrap(err))
 		}
 		for _, store := range findStores(dir) {
 			found = append(found, store)
-			found = append(found, findSetAside(filepath.Dir(store))...) // the node's earlier, corrupt stores may still have chunks
+			setAside = append(setAside, chunkstore.FindSetAside(store)...)
 		}
 	}
 
 	skipped := false
-	for _, dir := range found {
-		if err := o.open(dir); err != nil {
+	skip := func(err error) {
+		if err != nil {
 			skipped = true
 			tell(err)
 		}
+	}
+	for _, dir := range found {
+		err := o.open(dir)
+		skip(err)
+		if message.CodeOf(err) == message.Corrupt {
+			skip(o.openRemains(dir))
+		}
+	}
+	for _, dir := range setAside {
+		skip(o.openRemains(dir))
 	}
 
 	if len(o.records) == 0 {
@@ -68,7 +78,20 @@ func (o *Offline) open(dir string) error {
 	if err != nil {
 		return err
 	}
+	return o.add(dir, s)
+}
 
+// openRemains is open for a store that is damaged.
+func (o *Offline) openRemains(dir string) error {
+	remains, err := chunkstore.OpenRemains(dir)
+	if err != nil {
+		return err
+	}
+	return o.add(dir, remains)
+}
+
+// add adds an open store, and the manifests of its snapshots.
+func (o *Offline) add(dir string, s storeReader) error {
 	o.stores = append(o.stores, s)
 	labels, err := s.Labels() // the error is returned last, so that the labels that could be read are used
 	for _, l := range labels {

@@ -49,6 +49,9 @@ func (s *Service) replicate(st *chunkstore.Store, d *message.Directory) (complet
 			err = errNoSource
 			all, _ := keptInCluster() // without an answer, nothing counts as lost
 			lost = slices.ContainsFunc(all, func(k client.KeptSnapshot) bool { return k.ID == x.ID && k.Copies == 0 })
+			if dir := s.keptChunks(); lost && dir != "" {
+				err = errors.New(health.KeptStore(dir))
+			}
 		}
 		s.noteFetch(x.ID, err, lost)
 		complete = complete && err == nil
@@ -139,7 +142,7 @@ const noPreferredCompany message.CompanyID = 0
 // because its FETCH handler also reads from that store.
 func (s *Service) peerSource(ctx context.Context, d *message.Directory, id message.CompanyID) image.Source {
 	nodes := service.Peers(d, s.host.ID(), id)
-	if len(s.damagedStores()) > 0 {
+	if len(s.oldStores()) > 0 {
 		nodes = append(nodes, s.host.ID())
 	}
 	return s.host.Heap().Pieces(ctx, nodes)

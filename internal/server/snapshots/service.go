@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -31,10 +29,9 @@ type Service struct {
 	wake  chan struct{}   // asks run to reconcile; capacity 1
 
 	// The chunk store. It has a lock of its own, because opening it after a crash takes long.
-	storeMu         sync.Mutex          // guards the next three fields
-	opened          *chunkstore.Store   // the store in use; nil until openStore is first called
-	damaged         []*chunkstore.Store // earlier stores, which were corrupt and have been set aside (setaside.go)
-	searchedDamaged bool                // openSetAside has looked for those on the disk
+	storeMu  sync.Mutex        // guards the next two fields
+	opened   *chunkstore.Store // the store in use; nil until openStore is first called
+	setAside []*oldStore       // earlier stores, which were damaged (setaside.go)
 
 	// work is a counter that the store raises as it works. Clients poll it to see progress (SNAPSHOTS6). It is read without
 	// storeMu.
@@ -168,24 +165,30 @@ func (s *Service) openStoreLocked() (*chunkstore.Store, error) {
 		return s.opened, nil
 	}
 
-	s.openSetAside() // the corrupt stores of earlier runs, which may still have readable chunks
 	st, err := chunkstore.Open(chunkstore.Config{
-		Dir:           filepath.Join(s.host.Dir(), storeDir),
+		Dir:           s.storePath(),
 		ReservedBytes: s.cfg.Reserve,
 		Free:          s.cfg.FreeSpace,
 		HeapBytes:     s.cfg.HeapBytes,
 		Work:          &s.work,
 		Context:       s.host.Context(),
 		OnDamage:      s.triggerReconcile,
+		Log:           s.host.Log(),
 		PackSize:      uint64(s.cfg.Thresholds.PackBytes),
 		MinReclaim:    uint64(s.cfg.Thresholds.PackBytes),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", s.host.ID(), err)
 	}
+	// An earlier run may have set stores aside, and so may the call above.
+	if err := s.openRemains(); err != nil {
+		return nil, errors.Join(fmt.Errorf("node %s: %w", s.host.ID(), err), st.Close())
+	}
 	s.opened = st
 	return st, nil
 }
+
+func (s *Service) storePath() string { return filepath.Join(s.host.Dir(), storeDir) }
 
 // checkedStore is openStore for a caller that is about to rely on stored chunks, whose files may have been changed or deleted.
 func (s *Service) checkedStore() (*chunkstore.Store, error) {
@@ -200,8 +203,8 @@ func (s *Service) close() error {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
 	var err error
-	for _, st := range s.damaged {
-		err = errors.Join(err, st.Close())
+	for _, old := range s.setAside {
+		err = errors.Join(err, old.Close())
 	}
 	if s.opened == nil {
 		return err
@@ -273,9 +276,5 @@ func manifestParts(body []byte) ([]message.CompanyID, []image.Name, error) {
 func (s *Service) neverUsed() bool {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
-	if s.opened != nil {
-		return false
-	}
-	_, err := os.Stat(filepath.Join(s.host.Dir(), storeDir))
-	return errors.Is(err, fs.ErrNotExist)
+	return s.opened == nil && !chunkstore.Exists(s.storePath())
 }

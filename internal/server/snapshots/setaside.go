@@ -1,27 +1,38 @@
 package snapshots
 
 import (
+	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/internal/core/snapshots/image"
-	"dmalloc/internal/server/faults/powerfs"
 	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
-// A store whose index is corrupt cannot take a new snapshot, but may have the only copies of old ones. The node therefore sets
-// it aside: it renames the store's directory, and starts an empty store (SNAPSHOTS3). FETCH still serves the chunks that can be
-// read from the old store, so reconcile copies them to the new one as it would copy them from another node.
+// A store whose index is damaged is set aside, and an empty one takes its place (SNAPSHOTS3). FETCH still serves the chunks that
+// can be read from the old store, so reconcile copies them to the new one as it would copy them from another node.
 
-// setAsidePrefix begins the name of such a store, in the node's directory. The time follows.
-const setAsidePrefix = storeDir + ".damaged-"
+// storeReader reads a store. Both chunkstore.Store and chunkstore.Remains have these methods.
+type storeReader interface {
+	image.Source
+	Label(name string) (chunkstore.Label, bool, error)
+	Labels() ([]chunkstore.Label, error)
+	Close() error
+}
 
-// writableStore returns the store for a caller that is about to add a snapshot. It replaces a store whose index is corrupt.
+// oldStore is one way to read a store that has been set aside. A store that was open at the time has two: the open Store has its
+// cache and its deleted files, and the Remains have what a damaged table hides from Pebble.
+type oldStore struct {
+	storeReader
+	dir       string    // empty for a Store, whose directory is that of its Remains
+	hasChunks bool      // the directory has files of chunks
+	since     time.Time // when this process began to read it
+}
+
+// writableStore returns the store for a caller that is about to add a snapshot. It replaces a store whose index is damaged.
 func (s *Service) writableStore() (*chunkstore.Store, error) {
 	st, err := s.checkedStore()
 	if err == nil {
@@ -31,86 +42,126 @@ func (s *Service) writableStore() (*chunkstore.Store, error) {
 		return st, err
 	}
 
-	if err := s.setAside(st, err); err != nil {
+	if err := s.replaceStore(st, err); err != nil {
 		return nil, err
 	}
 	return s.openStore()
 }
 
-// setAside renames a corrupt store and opens an empty one, unless another caller has done so already. st is nil if the store
-// could not be opened.
-func (s *Service) setAside(st *chunkstore.Store, why error) error {
+// replaceStore sets a damaged store aside and opens an empty one, unless another caller has done so already. st is nil if not even
+// an empty store could be opened.
+func (s *Service) replaceStore(st *chunkstore.Store, why error) error {
+	if st == nil {
+		return why
+	}
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
 	if s.opened != st {
 		return nil
 	}
 
-	timestamp := time.Now().UTC().Format("20060102T150405.000Z")
-	dir := filepath.Join(s.host.Dir(), setAsidePrefix+timestamp)
-	var err error
-	if st == nil {
-		err = powerfs.Rename(filepath.Join(s.host.Dir(), storeDir), dir)
-	} else {
-		err = st.Retire(dir) // renames the directory, and leaves st open for reading
+	if err := st.SetAside(why); err != nil {
+		return fmt.Errorf("node %s: %w", s.host.ID(), err)
 	}
-	if err != nil {
-		return fmt.Errorf("node %s cannot set its damaged snapshots aside; check its disk and restart it: %w", s.host.ID(), err)
-	}
-	s.host.Log().Warn("the index of this node's snapshots is damaged; moved them aside, and fetching what can still be read; "+
-		"delete the directory once `status` is healthy", "directory", dir, "error", why)
-
 	s.opened = nil
-	if st != nil {
-		s.damaged = append(s.damaged, st)
-	}
-	s.triggerReconcile()
-
-	// Open the new store before releasing storeMu. Otherwise a second caller with a nil st would find s.opened == st, and set
-	// the new store aside.
-	_, err = s.openStoreLocked()
+	s.setAside = append(s.setAside, &oldStore{storeReader: st, since: time.Now()})
+	s.triggerReconcile() // also if the next step fails
+	_, err := s.openStoreLocked()
 	return err
 }
 
-// findSetAside returns the directories of the stores that a node has set aside.
-func findSetAside(nodeDir string) (found []string) {
-	entries, _ := os.ReadDir(nodeDir) // opening the current store reports an error
-	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), setAsidePrefix) {
-			found = append(found, filepath.Join(nodeDir, e.Name()))
+// openRemains opens the directories that have been set aside, unless they are open. The caller holds s.storeMu.
+func (s *Service) openRemains() error {
+	for _, dir := range chunkstore.FindSetAside(s.storePath()) {
+		if slices.ContainsFunc(s.setAside, func(old *oldStore) bool { return old.dir == dir }) {
+			continue
 		}
+		remains, err := chunkstore.OpenRemains(dir)
+		if err != nil {
+			return err
+		}
+		s.setAside = append(s.setAside, &oldStore{remains, dir, remains.HasChunks(), time.Now()})
+		s.triggerReconcile() // which fills the new store
 	}
-	return found
+	return nil
 }
 
-// openSetAside opens, once, the stores that were set aside before this process started. It skips those that are too damaged.
-// The caller holds s.storeMu.
-func (s *Service) openSetAside() {
-	if s.searchedDamaged {
-		return
-	}
-	s.searchedDamaged = true
-
-	for _, dir := range findSetAside(s.host.Dir()) {
-		st, err := chunkstore.Open(chunkstore.Config{Dir: dir, ReadOnly: true})
-		if err == nil {
-			s.damaged = append(s.damaged, st)
-		}
-	}
-}
-
-// damagedStores returns the open stores that have been set aside.
-func (s *Service) damagedStores() []*chunkstore.Store {
+// oldStores returns the stores that have been set aside, the oldest first.
+func (s *Service) oldStores() []*oldStore {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
-	return slices.Clone(s.damaged)
+	return slices.Clone(s.setAside)
+}
+
+// keptChunks returns the latest directory that has been set aside with files of chunks, or "".
+func (s *Service) keptChunks() string {
+	for _, old := range slices.Backward(s.oldStores()) {
+		if old.hasChunks {
+			return old.dir
+		}
+	}
+	return ""
+}
+
+// discardOldStores deletes the stores that have been set aside, if they cannot have the only copy of anything (SNAPSHOTS3).
+func (s *Service) discardOldStores(ctx context.Context) error {
+	all := s.oldStores()
+	// A store may have a snapshot that a client is still about to list (SNAPSHOTS5).
+	if len(all) == 0 || time.Since(all[len(all)-1].since) < cutTTL {
+		return nil
+	}
+	// A replica needs its initial state until its first Raft snapshot, and reconcile does not copy that.
+	for _, state := range s.cfg.InitialStates(s.host.Directory()).InUse {
+		for _, old := range all {
+			if _, found, _ := old.Label(initialStateLabel(state.Company, state.Replica)); found {
+				return nil
+			}
+		}
+	}
+
+	// The count includes only intact copies after the nodes have read them. That is expensive, so first see whether it can help.
+	if safe, err := s.allSnapshotsHaveCopies(ctx); !safe {
+		return err
+	}
+	if err := s.host.Heap().VerifySnapshots(ctx, message.AllSnapshots); err != nil {
+		return err
+	}
+	if safe, err := s.allSnapshotsHaveCopies(ctx); !safe {
+		return err
+	}
+
+	s.storeMu.Lock()
+	defer s.storeMu.Unlock()
+	if len(s.setAside) != len(all) { // the copies that were counted may be in a store that has been set aside since
+		return nil
+	}
+	s.setAside = nil
+	for _, old := range all {
+		_ = old.Close() // it is damaged, and no longer needed
+	}
+	for _, old := range all {
+		if old.dir == "" {
+			continue
+		}
+		if err := chunkstore.Discard(old.dir); err != nil {
+			return err
+		}
+		s.host.Log().Info("deleted a damaged store, because all snapshots have intact copies", "directory", old.dir)
+	}
+	return nil
+}
+
+// allSnapshotsHaveCopies reports whether each part of each listed snapshot is in the current store of some node.
+func (s *Service) allSnapshotsHaveCopies(ctx context.Context) (bool, error) {
+	all, err := s.host.Heap().KeptElsewhere(ctx, message.NoNode)
+	return err == nil && !slices.ContainsFunc(all, func(k client.KeptSnapshot) bool { return k.Copies == 0 }), err
 }
 
 // findElsewhere looks for a chunk that st cannot read: among the manifests, which are stored in labels, and in the stores that
 // have been set aside.
 func (s *Service) findElsewhere(st *chunkstore.Store, name image.Name) (image.Piece, bool) {
-	damaged := s.damagedStores()
-	for _, old := range damaged {
+	oldStores := s.oldStores()
+	for _, old := range oldStores {
 		if got, err := old.Get([]image.Name{name}); err == nil {
 			return got[0], true
 		}
@@ -118,11 +169,13 @@ func (s *Service) findElsewhere(st *chunkstore.Store, name image.Name) (image.Pi
 
 	// Look for a manifest. Nothing is ever deleted from a store that has been set aside, so it also has the snapshots that were
 	// removed since. Search those stores only for a snapshot that is still listed.
-	isThis := func(x message.Snapshot) bool { return x.ID == name.String() }
-	if !slices.ContainsFunc(s.host.Directory().Snapshots, isThis) {
-		damaged = nil
+	stores := []storeReader{st}
+	if isListed(s.host.Directory(), name.String()) {
+		for _, old := range oldStores {
+			stores = append(stores, old)
+		}
 	}
-	for _, store := range append(damaged, st) {
+	for _, store := range stores {
 		l, found, err := store.Label(snapshotPrefix + name.String())
 		if found && err == nil {
 			return manifestChunk(l.Value), true
@@ -134,7 +187,7 @@ func (s *Service) findElsewhere(st *chunkstore.Store, name image.Name) (image.Pi
 // rescue adds a part to a draft if a store that has been set aside has all of it. That happens if the node wrote the cut, and
 // then set the store aside before the snapshot's manifest arrived.
 func (s *Service) rescue(d *chunkstore.Draft, root image.Name) {
-	for _, old := range s.damagedStores() {
+	for _, old := range s.oldStores() {
 		if err := image.Copy(d, old, root); err == nil {
 			return
 		}

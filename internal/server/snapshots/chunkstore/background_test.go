@@ -18,17 +18,15 @@ import (
 func TestDamagedTableIsNotRetriedInABusyLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		files := vfs.NewMem()
-		l, err := OpenLedger("ledger", files)
+		l, err := OpenLedger(LedgerConfig{Dir: "ledger", Files: files})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := dbOf(l.db).Set([]byte("key"), nil, pebble.NoSync); err != nil {
-			t.Fatal(err)
-		}
-		if err := errors.Join(l.Sync(), l.Close()); err != nil {
-			t.Fatal(err)
-		}
-		names, _ := files.List("ledger")
+		succeed(t, dbOf(l.db).Set([]byte("key"), nil, pebble.NoSync))
+		succeed(t, dbOf(l.db).Flush())
+		names := l.db.tableFiles() // without the one that has the sync count, which the opening reads
+		succeed(t, l.commit(syncCountBatch(0)))
+		succeed(t, errors.Join(l.Sync(), l.Close()))
 		for _, name := range names {
 			if strings.HasSuffix(name, ".sst") {
 				f, err := files.OpenReadWrite("ledger/"+name, vfs.WriteCategoryUnspecified)
@@ -44,12 +42,12 @@ func TestDamagedTableIsNotRetriedInABusyLoop(t *testing.T) {
 
 		const most = 20
 		var attempts atomic.Int32
-		l, err = OpenLedger("ledger", errorfs.Wrap(files, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		l, err = OpenLedger(LedgerConfig{Dir: "ledger", Files: errorfs.Wrap(files, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpOpen && strings.HasSuffix(op.Path, ".sst") && attempts.Add(1) > most {
 				time.Sleep(time.Second) // a busy loop would stop virtual time
 			}
 			return nil
-		})))
+		}))})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -85,6 +85,9 @@ func (s *Store) emptyPacks(packs []uint64, all []liveChunk) (deleted bool, err e
 func (s *Store) pickPacks() ([]uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.writeErr != nil { // the store has failed, or has been set aside or closed
+		return nil, s.writeErr
+	}
 	roundLimit := max(roundBytes, s.packs.bytes()/roundDivisor)
 	all, reclaimable := s.packs.compactionCandidates(roundLimit)
 	if reclaimable < max(s.cfg.MinReclaim, s.packs.bytes()/8) {
@@ -171,7 +174,7 @@ func (s *Store) deletePacks(all []uint64) error {
 		return err
 	}
 	for _, number := range all {
-		s.deleteKey(packKey(number))
+		s.batch.delete(packKey(number))
 	}
 	if err := s.commitAndSync(); err != nil {
 		return err

@@ -71,7 +71,7 @@ func TestPowerCutsAtAnyWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i, o := range c.images {
-			s := open(t, o.disk)
+			s := openWhole(t, o.disk)
 			checkConsistent(t, s)
 			for label, root := range o.committed { // CHUNKSTORE2
 				if l, ok, err := s.Label(label); err != nil || !ok || l.Roots[0] != root {

@@ -51,7 +51,13 @@
 // suspect chunks, and remember which trees are intact. Without a suspect pack, an incremental snapshot reads no chunk. The store
 // verifies the files of the index separately (tables.go).
 //
-// The package also provides Ledger, a separate database for the Merkle tree leaves and hashes that prove receipts.
+// The package also provides Ledger, a separate database for the Merkle tree leaves and hashes that prove receipts. Store and Ledger
+// treat damage to Pebble's files in the same way:
+//
+//  1. The files must be shown to be whole before anything changes them (whole.go).
+//  2. Every error counts as damage, unless it says nothing about the files (database.go). A Patrol searches for damage.
+//  3. A damaged store is set aside, and an empty one takes its place (setaside.go).
+//  4. Remains reads what is left of it, without the files that Pebble needs (remains.go).
 //
 // Next: internal/server/snapshots, which writes and fetches the chunks.
 package chunkstore

@@ -207,7 +207,7 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 		}
 	}
 
-	s.setKey(key(keyLabel, []byte(label)), encodeLabel(value, roots))
+	s.batch.set(key(keyLabel, []byte(label)), encodeLabel(value, roots))
 	s.addTempRefs(old.Roots) // if the process crashes before the release below, Open releases them
 	if len(roots) > 0 {
 		defer s.version.Add(1) // the space that each label holds alone may have changed; see Store.Version

@@ -5,18 +5,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"dmalloc/message"
 )
 
 // This file detects that another program has changed or deleted the store's files. For a pack, the store compares the file's
-// metadata with a stamp that it took earlier, and makes the pack suspect if they differ. For the index, it checks that Pebble's
-// manifest and tables still exist, and tables.go verifies their contents.
+// metadata with a stamp that it took earlier, and makes the pack suspect if they differ. For the index, see tables.go.
 
 // fileStamp changes when a file is written, truncated or replaced. The stamp of a missing file is zero.
 type fileStamp struct {
@@ -38,22 +33,35 @@ func stampOf(info vfs.FileInfo, err error) fileStamp {
 }
 
 // CheckFiles looks for files that another program has changed or deleted, at the cost of one stat for each file. It reads the
-// tables of the index that are new or changed. It returns an error if the index is unusable, with the code Corrupt if [Store.Clear]
-// helps.
+// tables of the index that are new or changed. It returns an error if the index is unusable, with the code Corrupt if
+// [Store.SetAside] helps.
 func (s *Store) CheckFiles() error {
-	if err := s.checkDirectory(); err != nil {
+	if err := s.integrity.indexError(); err != nil { // corruption that an earlier read has found
 		return err
 	}
-	return s.verifyChangedTables() // without s.mu, because it may take long
+	if err := s.db.checkFiles(s.cfg.Context, s.countWork); err != nil {
+		return err
+	}
+	return s.checkPacks()
 }
 
-// checkDirectory is the part of CheckFiles that needs only the metadata of the files.
-func (s *Store) checkDirectory() error {
+// VerifyIndex verifies the checksums of all tables of the index, as they are on the disk. The error has the code Corrupt if one is
+// damaged.
+func (s *Store) VerifyIndex() error {
+	return s.db.verifyTables(s.cfg.Context, s.db.tableFiles(), s.countWork)
+}
+
+// countWork is the pace function for verifyTables that never waits. It only reports progress, and ends the verification if the
+// store's context has ended.
+func (s *Store) countWork(bytes uint64) error {
+	s.work.Add(bytes)
+	return s.cfg.Context.Err()
+}
+
+// checkPacks is the part of CheckFiles that concerns the packs.
+func (s *Store) checkPacks() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.checkIndexFiles(); err != nil {
-		return err
-	}
 
 	// Compare each pack's file with the stamp that it had when this process last opened or wrote it.
 	for number, x := range s.packs.all {
@@ -107,56 +115,6 @@ func (s *Store) adoptChangedFile(number uint64, deleted bool) error {
 	return s.packs.reopen(number)
 }
 
-// checkIndexFiles returns an error if the index is corrupt, or lacks a file. s.mu is held.
-func (s *Store) checkIndexFiles() error {
-	// Pebble deletes tables at any time. A table therefore counts as missing only if Pebble uses it both before and after the
-	// directory is listed.
-	before := s.tableFiles()
-	names, err := s.cfg.Files.List(s.cfg.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("check the snapshot files: %w", err)
-	}
-	after := s.tableFiles()
-
-	var deleted error
-	if !hasManifest(names) {
-		deleted = message.Errorf(message.Unavailable, "the index of the snapshots in %s has been deleted; "+
-			"if a snapshot has 0 copies, try `snap save ID FILE` first; then restart the node", s.cfg.Dir)
-	}
-	s.integrity.setDeletedIndex(deleted) // nil clears an earlier finding, because the files may have come back
-	if deleted != nil {
-		return deleted
-	}
-
-	for _, name := range before {
-		if slices.Contains(after, name) && !slices.Contains(names, name) {
-			err := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s has been deleted", name)
-			return s.integrity.noteIndexError(err)
-		}
-	}
-	return s.integrity.indexError() // corruption that an earlier read has found
-}
-
-// tableFiles returns the names of the files that hold the index.
-func (s *Store) tableFiles() (names []string) {
-	levels, _ := dbOf(s.db).SSTables() // without options, it cannot fail
-	for _, tables := range levels {
-		for i := range tables {
-			names = append(names, tables[i].BackingSSTNum.String()+".sst")
-		}
-	}
-	return names
-}
-
-// hasManifest reports whether the files include Pebble's current list of tables. That list is a file MANIFEST-N, and a marker
-// file whose name ends in .MANIFEST-N says which N is current.
-func hasManifest(names []string) bool {
-	return slices.ContainsFunc(names, func(name string) bool {
-		_, manifest, found := strings.Cut(name, ".MANIFEST-")
-		return found && slices.Contains(names, "MANIFEST-"+manifest)
-	})
-}
-
 // reopen opens a pack's file by its path, and closes the handle that the pack had. The pack must not be active.
 func (p *packs) reopen(number uint64) error {
 	var stamp fileStamp
@@ -191,5 +149,5 @@ func (p *packs) undelete(number uint64) error {
 		return err
 	}
 	_, err = io.Copy(f, io.NewSectionReader(x.file, 0, int64(x.size)))
-	return errors.Join(err, f.Sync(), f.Close(), p.syncDir())
+	return errors.Join(err, f.Sync(), f.Close(), syncDir(p.files, p.dir))
 }

@@ -56,7 +56,7 @@ func (s *Store) noteMiss() {
 	if s.filter.misses%missesPerReview != 0 {
 		return
 	}
-	entries := minFilterEntries + dbOf(s.db).Metrics().DiskSpaceUsage()/entryBytes // an estimate of the number of entries
+	entries := minFilterEntries + s.db.bytes()/entryBytes // an estimate of the number of entries
 	if s.filter.misses*scansPerMiss < entries || entries > maxFilterEntries {
 		return
 	}

@@ -1,7 +1,6 @@
 package chunkstore
 
 import (
-	"cmp"
 	"sync"
 
 	"dmalloc/internal/core/snapshots/image"
@@ -35,8 +34,7 @@ type integrity struct {
 	intact map[image.Name]bool // trees that were complete after the latest doubt; empty while no pack is suspect
 	broken map[image.Name]bool // trees that were incomplete at their last walk
 
-	corruptIndex error // the first error that has shown the index to be corrupt; set until forgetChunks
-	deletedIndex error // set while files of the index are missing
+	corruptIndex error // the first error that has shown the index to be corrupt
 }
 
 func newIntegrity(onDamage func()) *integrity {
@@ -144,23 +142,11 @@ func (k *integrity) noteIndexError(err error) error {
 	return err
 }
 
-// setDeletedIndex records the result of looking for the files of the index: an error if they are missing, or nil. A change in
-// either direction is announced like damage, so that the service examines the store again.
-func (k *integrity) setDeletedIndex(err error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	changed := (err == nil) != (k.deletedIndex == nil)
-	k.deletedIndex = err
-	if changed {
-		k.noteLoss()
-	}
-}
-
 // indexError returns why the index cannot be relied on, or nil.
 func (k *integrity) indexError() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return cmp.Or(k.deletedIndex, k.corruptIndex)
+	return k.corruptIndex
 }
 
 // verdict reports whether a stored chunk and its descendants are known to be intact, or known not to be. If both results are
@@ -211,7 +197,6 @@ func (k *integrity) forgetChunks() {
 	defer k.mu.Unlock()
 	clear(k.intact)
 	clear(k.broken)
-	k.corruptIndex = nil
 }
 
 // Distrust makes the store read every chunk again before it relies on it.

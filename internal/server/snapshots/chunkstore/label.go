@@ -49,7 +49,7 @@ func decodeLabel(name string, b []byte) (Label, error) {
 }
 
 func (s *Store) label(name string) (Label, bool, error) {
-	v, found, err := s.get(key(keyLabel, []byte(name)))
+	v, found, err := s.db.get(key(keyLabel, []byte(name)))
 	if err != nil || !found {
 		return Label{Name: name}, false, s.integrity.noteIndexError(err)
 	}
@@ -96,7 +96,7 @@ func (s *Store) remove(name string) (freed uint64, err error) {
 		}
 	}
 
-	s.deleteKey(key(keyLabel, []byte(name)))
+	s.batch.delete(key(keyLabel, []byte(name)))
 	s.addTempRefs(l.Roots) // the label's references become temporary, so that Open releases them after a crash
 	return s.release(l.Roots)
 }
@@ -109,8 +109,8 @@ func (s *Store) removeLast(name string) (freed uint64, err error) {
 	}
 
 	defer s.version.Add(1) // results of ExclusiveBytes are now out of date
-	s.deleteKey(key(keyLabel, []byte(name)))
-	s.recordErr(batchOf(s.batch).DeleteRange([]byte{keyEntry}, []byte{keyEntry + 1}, nil)) // all entries
+	s.batch.delete(key(keyLabel, []byte(name)))
+	s.batch.deleteRange([]byte{keyEntry}, []byte{keyEntry + 1}) // all entries
 	for _, x := range s.packs.all {
 		x.live = 0 // compaction then deletes the pack
 	}
@@ -194,7 +194,7 @@ func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
 	if e.kind == image.Bytes {
 		return nil, nil
 	}
-	p, err := s.readChunk(n, e)
+	p, err := s.packs.chunk(n, e)
 	if message.CodeOf(err) == message.Corrupt {
 		return nil, nil
 	}
@@ -285,30 +285,4 @@ func (s *Store) totalBytes(ctx context.Context) (sum uint64, err error) {
 		return ctx.Err()
 	})
 	return sum, err
-}
-
-// Clear deletes everything in the store. It works even if the metadata is damaged beyond repair.
-func (s *Store) Clear() error {
-	s.compactMu.Lock() // a running compaction would use packs that are deleted here
-	defer s.compactMu.Unlock()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	// Discard the pending changes, and start a batch that deletes everything. deletePacks commits it.
-	s.recordErr(batchOf(s.batch).Close())
-	s.batch = newBatch(s.db)
-	clear(s.dirtyEntries)
-	s.recordErr(batchOf(s.batch).DeleteRange([]byte{0}, []byte{0xff}, nil)) // all keys
-
-	var all []uint64
-	for number, x := range s.packs.all {
-		x.live = 0
-		x.storedLive = 0
-		all = append(all, number)
-	}
-	if err := s.deletePacks(all); err != nil {
-		return err
-	}
-	s.integrity.forgetChunks()
-	return nil
 }

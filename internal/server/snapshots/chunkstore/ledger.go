@@ -1,9 +1,13 @@
 package chunkstore
 
 import (
+	"cmp"
+	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -22,16 +26,42 @@ import (
 // skipped.
 //
 //	LEDGER1  Leaves are durable when Sync returns. Until then they are in the Raft log, and a restart puts them again.
-//	LEDGER2  If a state transfer from another owner skips leaves, a Gap records them until they have been fetched.
+//	LEDGER2  The ledger stores only leaves that this node has applied, or that are proven to be in a tree that it has computed.
+//	LEDGER3  All leaves of a tree below its complete count are stored. Complete finds any others that are missing, for any reason.
 //
 // A Pebble key consists of a prefix, the company, the generation and a number, all big-endian:
 //
 //	r leaf number ─▶ length of the leaf's text, the text, and the hashes that the leaf added to the tree
 //	h hash index  ─▶ a hash from the right edge of a tree that arrived in a state transfer
-//	g first leaf  ─▶ end of the gap (exclusive), and the root of the tree of that size
+//	c 0           ─▶ the complete count
+//
+// Older releases also wrote keys with the prefix g, for ranges of missing leaves. They are ignored.
 type Ledger struct {
-	db         database   // dbOf returns the *pebble.DB in it
-	background background // receives the errors of Pebble's background work
+	cfg LedgerConfig
+	db  *database
+
+	scrubbed atomic.Bool // the last Scrub has succeeded
+
+	mu      sync.Mutex          // serializes writes; guards applied
+	applied map[Tree]appliedRun // lets Sync raise the complete counts without reading the leaves
+}
+
+// appliedRun is the latest range of consecutive leaves, [from, to), that Put has stored for a tree.
+type appliedRun struct {
+	from, to int64
+	counted  bool // Sync has seen it
+}
+
+// LedgerConfig configures a Ledger.
+type LedgerConfig struct {
+	Dir   string
+	Files vfs.FS // nil means the operating system's file system
+	// Context, if not nil, ends the work whose duration depends on the amount of data.
+	Context context.Context //nolint:containedctx // as in Config
+	// OnDamage, if not nil, is called when the ledger discovers damage. It must not block, or call the ledger.
+	OnDamage func()
+	// Log, if not nil, is told when the ledger is set aside.
+	Log *slog.Logger
 }
 
 // Tree identifies the Merkle tree of one generation of a company.
@@ -53,183 +83,186 @@ const treeKeyLen = 1 + 4 + 8 // bytes of a key before its number
 const (
 	keyLeaf     = 'r'
 	keyEdgeHash = 'h'
-	keyGap      = 'g'
+	keyComplete = 'c'
 )
 
-// Gap is a range of a tree's leaves, [From, To), that this node does not have.
-type Gap struct {
-	Tree
-	From, To int64
-	Root     translog.Hash // root of the tree of the first To leaves
-}
-
-// OpenLedger opens or creates the ledger in dir. If files is nil, it uses the operating system's file system.
-func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
-	if files == nil {
-		files = defaultFS
+// OpenLedger opens or creates a ledger. It sets one that cannot be shown to be whole aside, and returns an empty one.
+func OpenLedger(cfg LedgerConfig) (*Ledger, error) {
+	cfg.Files = cmp.Or(cfg.Files, defaultFS)
+	cfg.Context = cmp.Or(cfg.Context, context.Background())
+	onDamage := func(error) {
+		if cfg.OnDamage != nil {
+			cfg.OnDamage()
+		}
 	}
-	o := &pebble.Options{
-		FS:                 files,
-		DisableWAL:         true,
-		CacheSize:          2 * memTableBytes,
-		MemTableSize:       memTableBytes,
-		Logger:             silentLogger{},
-		FormatMajorVersion: pebble.FormatValueSeparation,
-	}
-	l := &Ledger{background: listen(o)}
-	db, err := pebble.Open(dir, o)
+	db, err := openOrSetAside(cfg.Files, cfg.Dir, cfg.Log, func() (*database, error) {
+		return openDatabase(
+			databaseConfig{subject: "receipts", dir: cfg.Dir, files: cfg.Files, onDamage: onDamage},
+			func(o *pebble.Options) { o.CacheSize = 2 * memTableBytes })
+	})
 	if err != nil {
-		return nil, fmt.Errorf("open the receipts in %s: %w", dir, err)
+		return nil, err
 	}
-	l.db = database{db}
-	return l, nil
+	return &Ledger{cfg: cfg, db: db, applied: map[Tree]appliedRun{}}, nil
 }
 
-// Close closes the ledger.
-func (l *Ledger) Close() error {
-	l.background.stop()
-	return dbOf(l.db).Close()
+// Close closes the ledger, and waits for the calls that are in progress.
+func (l *Ledger) Close() error { return l.db.close() }
+
+// Damage returns why the ledger is damaged, or nil. A damaged ledger refuses all writes, and must be set aside.
+func (l *Ledger) Damage() error { return l.db.damaged() }
+
+// SetAside makes way for a new ledger. Call it only if there is Damage. Pass this ledger to the new one's [Ledger.Salvage], and
+// then close it.
+func (l *Ledger) SetAside() error {
+	l.mu.Lock() // waits for a write that began before the damage was found
+	defer l.mu.Unlock()
+	return l.db.setAside(l.cfg.Log, l.Damage())
 }
 
-// Put stores leaves of a company. They are not durable until Sync returns.
+// CheckFiles looks for files that another program has changed or deleted, as [Store.CheckFiles] does.
+func (l *Ledger) CheckFiles() error {
+	return l.db.checkFiles(l.cfg.Context, func(uint64) error { return l.cfg.Context.Err() })
+}
+
+// Scrub verifies the checksums of all tables. It calls pace with the size of each, and stops if that returns an error.
+func (l *Ledger) Scrub(pace func(bytes uint64) error) error {
+	err := l.db.verifyTables(l.cfg.Context, l.db.tableFiles(), pace)
+	l.scrubbed.Store(err == nil)
+	return err
+}
+
+// NeedsScrub reports whether there are tables that this process has not verified.
+func (l *Ledger) NeedsScrub() bool { return !l.scrubbed.Load() }
+
+// Put stores leaves that a company's replica has applied, in order. They are not durable until Sync returns. Put waits only for
+// a disk that is slow, and never for one that fails (DATABASE4).
 func (l *Ledger) Put(id message.CompanyID, leaves []company.ReceiptLeaf) error {
-	b := dbOf(l.db).NewBatch()
-	var row []byte
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b := newBatch()
 	for i := range leaves {
 		x := &leaves[i]
-		row = binary.AppendUvarint(row[:0], uint64(len(x.Text)))
-		row = append(row, x.Text...)
-		for _, h := range x.Hashes {
-			row = append(row, h[:]...)
-		}
-		k := Tree{id, x.Generation}.key(keyLeaf, x.Number)
-		if err := b.Set(k, row, nil); err != nil {
-			return errors.Join(err, b.Close())
-		}
+		b.set(Tree{id, x.Generation}.key(keyLeaf, x.Number), encodeRow(x.Text, x.Hashes))
 	}
-	return errors.Join(b.Commit(pebble.NoSync), b.Close())
+	if err := l.commitLocked(b); err != nil {
+		return err
+	}
+
+	for i := range leaves {
+		t := Tree{id, leaves[i].Generation}
+		run := l.applied[t]
+		if leaves[i].Number != run.to {
+			run.from = leaves[i].Number
+		}
+		l.applied[t] = appliedRun{from: run.from, to: leaves[i].Number + 1}
+	}
+	return nil
+}
+
+// encodeRow returns the value that is stored for a leaf.
+func encodeRow(text []byte, hashes []translog.Hash) []byte {
+	row := make([]byte, 0, binary.MaxVarintLen64+len(text)+len(hashes)*tlog.HashSize)
+	row = binary.AppendUvarint(row, uint64(len(text)))
+	row = append(row, text...)
+	for _, h := range hashes {
+		row = append(row, h[:]...)
+	}
+	return row
+}
+
+// decodeRow is the inverse of encodeRow. The results alias b.
+func (l *Ledger) decodeRow(b []byte) (text, hashes []byte, err error) {
+	size, n := binary.Uvarint(b)
+	hasText := n > 0 && size <= uint64(len(b)-n)
+	if !hasText || (uint64(len(b)-n)-size)%tlog.HashSize != 0 {
+		return nil, nil, l.db.readError(fmt.Errorf("a leaf has an invalid length of %d bytes", len(b)))
+	}
+	end := n + int(size)
+	return b[n:end], b[end:], nil
+}
+
+func (l *Ledger) commit(b writeBatch) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.commitLocked(b)
+}
+
+// commitLocked is commit for a caller that holds l.mu.
+func (l *Ledger) commitLocked(b writeBatch) error {
+	if err := l.Damage(); err != nil {
+		return err
+	}
+	err := l.db.awaitSpace()
+	if err == nil {
+		err = l.db.commit(b)
+	}
+	if err != nil {
+		return fmt.Errorf("write receipts: %w", err)
+	}
+	return nil
 }
 
 // Sync makes all earlier writes durable (LEDGER1).
 func (l *Ledger) Sync() error {
-	select {
-	case <-l.background.writeErrors: // discard an earlier error
-	default:
-	}
-
-	// There is no write-ahead log, so only a flush makes writes durable. Pebble retries a failed flush without end, and reports
-	// the error only to the background listener.
-	done, err := dbOf(l.db).AsyncFlush()
-	if err != nil {
-		return fmt.Errorf("write receipts: %w", err)
-	}
-	select {
-	case <-done:
-		return nil
-	case err := <-l.background.writeErrors:
-		return fmt.Errorf("write receipts: %w", err)
-	}
-}
-
-// Adopt stores the right edge of a tree that arrived in a state transfer, and records the missing leaves as a Gap.
-func (l *Ledger) Adopt(t Tree, edge translog.Edge) error {
-	size := edge.Size()
-	have, err := l.Size(t, size) // the first leaf that is missing
-	if err != nil || have == size {
+	if err := l.countApplied(); err != nil {
 		return err
 	}
-
-	b := dbOf(l.db).NewBatch()
-	edge.Stored(func(at int64, h translog.Hash) { // for each hash of the edge, with its storage index (see ReadHashes)
-		err = errors.Join(err, b.Set(t.key(keyEdgeHash, at), h[:], nil))
-	})
-	root := edge.Checkpoint(translog.Origin{}).Root // the root does not depend on the origin
-	gap := binary.BigEndian.AppendUint64(nil, uint64(size))
-	gap = append(gap, root[:]...)
-	err = errors.Join(err, b.Set(t.key(keyGap, have), gap, nil))
-	if err != nil {
-		return errors.Join(err, b.Close())
+	if err := l.db.sync(); err != nil {
+		return fmt.Errorf("write receipts: %w", err)
 	}
-	return errors.Join(b.Commit(pebble.NoSync), b.Close())
+	return nil
+}
+
+// countApplied raises the complete count of each tree whose applied leaves continue its complete ones.
+func (l *Ledger) countApplied() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b := newBatch()
+	for t, run := range l.applied {
+		if run.counted {
+			continue
+		}
+		count, err := l.completeCount(t)
+		if err != nil {
+			return err
+		}
+		if run.from <= count && count < run.to {
+			setCompleteCount(b, t, run.to)
+		}
+		l.applied[t] = appliedRun{from: run.from, to: run.to, counted: true}
+	}
+	return l.commitLocked(b)
+}
+
+// Adopt stores the right edge of a tree whose leaves may be missing. That suffices to prove the leaves that follow them.
+func (l *Ledger) Adopt(t Tree, edge translog.Edge) error {
+	count, err := l.completeCount(t)
+	if err != nil || count >= edge.Size() {
+		return err
+	}
+	b := newBatch()
+	edge.Stored(func(at int64, h translog.Hash) { // for each hash of the edge, with its storage index (see ReadHashes)
+		b.set(t.key(keyEdgeHash, at), h[:])
+	})
+	return l.commit(b)
 }
 
 // Size returns one more than the highest stored leaf number below limit, or 0 if there is none. Earlier leaves may be missing.
 func (l *Ledger) Size(t Tree, limit int64) (int64, error) {
-	it, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: t.key(keyLeaf, 0), UpperBound: t.key(keyLeaf, limit)})
+	it, err := openIterator(l.db, &pebble.IterOptions{LowerBound: t.key(keyLeaf, 0), UpperBound: t.key(keyLeaf, limit)})
 	if err != nil {
-		return 0, readError(err)
+		return 0, err
 	}
 	size := int64(0)
 	if it.Last() {
-		size = int64(binary.BigEndian.Uint64(it.Key()[treeKeyLen:])) + 1
+		size = numberOf(it.Key()) + 1
 	}
-	return size, it.Close()
+	return size, closeIterator(l.db, it)
 }
 
-// Gaps returns all gaps, sorted by company, generation and first leaf.
-func (l *Ledger) Gaps() (out []Gap, err error) {
-	it, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: []byte{keyGap}, UpperBound: []byte{keyGap + 1}})
-	if err != nil {
-		return nil, readError(err)
-	}
-	for ok := it.First(); ok; ok = it.Next() {
-		k, v := it.Key(), it.Value()
-		if len(k) != treeKeyLen+8 || len(v) != 8+len(translog.Hash{}) {
-			damaged := message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a gap entry has a %d-byte key and a %d-byte value", len(k), len(v))
-			return nil, errors.Join(damaged, it.Close())
-		}
-		out = append(out, Gap{
-			Tree: Tree{
-				Company:    message.CompanyID(binary.BigEndian.Uint32(k[1:])),
-				Generation: binary.BigEndian.Uint64(k[5:]),
-			},
-			From: int64(binary.BigEndian.Uint64(k[treeKeyLen:])),
-			To:   int64(binary.BigEndian.Uint64(v)),
-			Root: translog.Hash(v[8:]),
-		})
-	}
-	return out, it.Close()
-}
-
-// Fill stores the missing leaves of a gap, and removes the gap if they produce the expected root. It calls next repeatedly for
-// the texts of some consecutive leaves, starting at from.
-func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
-	// Start from the edge of the tree before the gap, and append the leaves to it. That yields their hashes, and finally the
-	// root.
-	edge, err := translog.EdgeOf(g.From, l.Hashes(g.Tree))
-	if err != nil {
-		return err
-	}
-
-	for edge.Size() < g.To {
-		texts, err := next(edge.Size())
-		if err != nil {
-			return err
-		}
-		leaves := make([]company.ReceiptLeaf, 0, len(texts))
-		wanted := min(int64(len(texts)), g.To-edge.Size())
-		for _, text := range texts[:wanted] {
-			number := edge.Size()
-			hashes := edge.Append(translog.HashOf(text))
-			leaves = append(leaves, company.ReceiptLeaf{
-				Generation: g.Generation,
-				Number:     number,
-				Text:       text,
-				Hashes:     hashes,
-			})
-		}
-		if err := l.Put(g.Company, leaves); err != nil {
-			return err
-		}
-	}
-
-	// The leaves are already stored, but only the root can verify them. If it differs, the gap stays, so that a later Fill
-	// overwrites them.
-	if edge.Checkpoint(translog.Origin{}).Root != g.Root {
-		return message.Errorf(message.Corrupt, "leaves %d to %d of company %s, received from another node, do not produce the expected Merkle root", g.From, g.To-1, g.Company)
-	}
-	return dbOf(l.db).Delete(g.key(keyGap, g.From), pebble.NoSync)
-}
+// numberOf returns the number in a key.
+func numberOf(key []byte) int64 { return int64(binary.BigEndian.Uint64(key[treeKeyLen:])) }
 
 // Leaf returns the text of a leaf.
 func (l *Ledger) Leaf(t Tree, number int64) ([]byte, error) {
@@ -244,27 +277,16 @@ func (l *Ledger) row(t Tree, number int64) (text, hashes []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-
-	size, n := binary.Uvarint(b)
-	hasText := n > 0 && size <= uint64(len(b)-n)
-	if !hasText || (uint64(len(b)-n)-size)%tlog.HashSize != 0 {
-		return nil, nil, message.Errorf(message.Corrupt, "the receipts on this disk are damaged: %s", subject)
-	}
-	end := n + int(size)
-	return b[n:end], b[end:], nil
+	return l.decodeRow(b)
 }
 
 // get returns a copy of a key's value. subject names the value in an error.
 func (l *Ledger) get(k []byte, subject string) ([]byte, error) {
-	v, closer, err := dbOf(l.db).Get(k)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, message.Errorf(message.Missing, "%s is not stored on this node", subject)
+	value, found, err := l.db.get(k)
+	if err == nil && !found {
+		err = message.Errorf(message.Missing, "%s is not stored on this node", subject)
 	}
-	if err != nil {
-		return nil, readError(err)
-	}
-	out := append([]byte(nil), v...)
-	return out, closer.Close()
+	return value, err
 }
 
 // Hashes returns a reader of a tree's hashes, for package tlog.
@@ -294,7 +316,7 @@ func (h Hashes) ReadHashes(at []int64) ([]translog.Hash, error) {
 		}
 
 		if len(hashes) < (level+1)*tlog.HashSize {
-			return nil, message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a hash of company %s is missing", h.t.Company)
+			return nil, h.l.db.readError(fmt.Errorf("a hash of company %s is missing", h.t.Company))
 		}
 		all[i] = translog.Hash(hashes[level*tlog.HashSize:])
 	}

@@ -9,7 +9,7 @@ import (
 
 // BenchmarkLedger stores leaves in batches of 32.
 func BenchmarkLedger(b *testing.B) {
-	l, err := OpenLedger(b.TempDir(), nil)
+	l, err := OpenLedger(LedgerConfig{Dir: b.TempDir()})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -60,6 +60,13 @@ func (p *packs) path(number uint64) string {
 	return p.files.PathJoin(p.dir, fmt.Sprintf("%s%06d%s", packPrefix, number, packSuffix))
 }
 
+// packNumber is the inverse of path, for the name of a file.
+func packNumber(name string) (number uint64, isPack bool) {
+	digits, isPack := strings.CutPrefix(name, packPrefix)
+	number, err := strconv.ParseUint(strings.TrimSuffix(digits, packSuffix), 10, 64)
+	return number, isPack && err == nil
+}
+
 // open opens the packs that the index lists, which are the keys of live. Its values are their live bytes. Any other pack in the
 // directory is the leftover of a crash, and open removes it unless readOnly is set.
 func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
@@ -70,9 +77,8 @@ func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 	}
 
 	for _, name := range names {
-		digits, isPack := strings.CutPrefix(name, packPrefix)
-		number, err := strconv.ParseUint(strings.TrimSuffix(digits, packSuffix), 10, 64)
-		if !isPack || err != nil {
+		number, isPack := packNumber(name)
+		if !isPack {
 			continue
 		}
 		p.last = max(p.last, number)
@@ -111,6 +117,8 @@ func (p *packs) close() (err error) {
 		}
 	}
 	clear(p.all)
+	p.active = nil
+	p.buf = nil
 	return err
 }
 
@@ -140,7 +148,7 @@ func (p *packs) startPack() error {
 	if err != nil {
 		return err
 	}
-	if err := p.syncDir(); err != nil {
+	if err := syncDir(p.files, p.dir); err != nil {
 		return errors.Join(err, f.Close())
 	}
 
@@ -151,14 +159,6 @@ func (p *packs) startPack() error {
 	p.synced = 0
 	p.all[p.last] = p.active
 	return nil
-}
-
-func (p *packs) syncDir() error {
-	dir, err := p.files.OpenDir(p.dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // add appends a chunk's body, compressed if that shortens it by an eighth.
@@ -330,6 +330,16 @@ func (p *packs) body(l location, size uint64) ([]byte, error) {
 		return b, nil
 	}
 	return nil, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the %d bytes in %s at offset %d are not a valid chunk of %d bytes", l.length, p.path(l.pack), l.offset, size)
+}
+
+// chunk reads a chunk and verifies it against its name.
+func (p *packs) chunk(n image.Name, e entry) (image.Piece, error) {
+	body, err := p.body(e.location, e.size)
+	chunk := image.Piece{Kind: e.kind, Body: body}
+	if err == nil && chunk.Name() == n {
+		return chunk, nil
+	}
+	return image.Piece{}, message.Errorf(message.Corrupt, "snapshot chunk %s is damaged on this node's disk", n)
 }
 
 // decompress returns the body of size bytes that is stored as b. ok is false if b is damaged.

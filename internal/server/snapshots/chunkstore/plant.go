@@ -2,8 +2,6 @@
 
 package chunkstore
 
-import "github.com/cockroachdb/pebble/v2"
-
 // plantedSplitBatch is a planted bug: a label and the reference counts of its chunks are written in separate batches, which
 // violates CHUNKSTORE1.
 var plantedSplitBatch bool
@@ -23,7 +21,7 @@ func Plants() []string { return []string{"counts-apart"} }
 
 // splitBatch commits the incomplete batch and flushes the memtable, as Pebble does whenever the memtable is full. s.mu is held.
 func (s *Store) splitBatch() {
-	s.recordErr(batchOf(s.batch).Commit(pebble.NoSync))
-	s.batch = newBatch(s.db)
+	s.recordErr(s.db.commit(s.batch))
+	s.batch = newBatch()
 	s.recordErr(dbOf(s.db).Flush())
 }

@@ -13,7 +13,7 @@ import (
 // returns an error. It does not add to Config.Work, because clients would take that as progress of the operation that they wait
 // for.
 func (s *Store) Scrub(pace func(bytes uint64) error) error {
-	if err := s.verifyTables(s.tableFiles(), pace); err != nil {
+	if err := s.db.verifyTables(s.cfg.Context, s.db.tableFiles(), pace); err != nil {
 		return err
 	}
 

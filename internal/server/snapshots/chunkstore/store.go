@@ -6,9 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
-	"strings"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 
@@ -23,7 +22,6 @@ import (
 const (
 	batchBytes            = 32 << 20 // unsynced body bytes at which the batch is committed
 	maxBatchEntries       = 1 << 14  // changed entries at which the batch is committed
-	memTableBytes         = 4 << 20  // size of a memtable; there may be two
 	l0CompactionThreshold = 16       // L0 tables, about one per snapshot, before Pebble merges them with the rest
 	garbageDivisor        = 4        // a pack can be compacted once more than 1/garbageDivisor of it is garbage
 )
@@ -67,6 +65,8 @@ type Config struct {
 	Context context.Context //nolint:containedctx // image.Sink takes no context
 	// OnDamage, if not nil, is called when the store discovers damage. It must not block, or call the store.
 	OnDamage func()
+	// Log, if not nil, is told when the store is set aside.
+	Log *slog.Logger
 
 	PackSize, MinReclaim uint64 // override packBytes and minReclaimBytes in tests
 }
@@ -82,15 +82,12 @@ type Config struct {
 // A chunk's reference count includes its temporary references, which drafts and unfinished deletions hold. They are also recorded
 // separately, so that Open can release them after a crash.
 type Store struct {
-	cfg   Config
-	db    database   // the index; dbOf unwraps it, as batchOf does batch (handle.go)
-	files *movableFS // also in cfg.Files
+	cfg Config
+	db  *database // the index
 
-	packs      packs
-	tables     tableStamps // detects changes to Pebble's files
-	integrity  *integrity  // which packs are suspect, and which trees are intact
-	background background  // receives the errors of Pebble's background work
-	compactMu  sync.Mutex  // held by compact and Clear
+	packs     packs
+	integrity *integrity // which packs are suspect, and which trees are intact
+	compactMu sync.Mutex // held by compact and Close
 
 	work      *atomic.Uint64 // see Config.Work
 	version   atomic.Uint64  // see Version
@@ -146,89 +143,62 @@ func decodeEntry(b []byte) (e entry, ok bool) {
 	return e, len(b) == 0 && e.count > 0
 }
 
-// Open opens a store. Unless it is read-only, Open deletes the chunks that are not reachable from a label.
+// Open opens a store. Unless it is read-only, Open deletes the chunks that are not reachable from a label. It sets a store that
+// cannot be shown to be whole aside, and returns an empty one. For a read-only store, that is an error with the code Corrupt.
 func Open(cfg Config) (*Store, error) {
-	if cfg.Files == nil {
-		cfg.Files = defaultFS
+	if cfg.ReadOnly {
+		return openStore(cfg)
 	}
+	return openOrSetAside(cfg.Files, cfg.Dir, cfg.Log, func() (*Store, error) { return openStore(cfg) })
+}
+
+// openStore is Open without the remedy for damage.
+func openStore(cfg Config) (*Store, error) {
 	if cfg.Context == nil {
 		cfg.Context = context.Background()
 	}
-	if cfg.ReadOnly {
-		cfg.Files = unlockedFS{cfg.Files}
-	}
-	files := newMovableFS(cfg.Files, cfg.Dir) // lets Retire rename the directory while the store is open
-	cfg.Files = files
-	cfg.Dir = files.nominal // the cleaned path
 	cfg.PackSize = cmp.Or(cfg.PackSize, packBytes)
 	cfg.MinReclaim = cmp.Or(cfg.MinReclaim, minReclaimBytes)
 
 	s := &Store{
 		cfg:            cfg,
-		files:          files,
+		integrity:      newIntegrity(cfg.OnDamage),
 		work:           cmp.Or(cfg.Work, new(atomic.Uint64)),
+		batch:          newBatch(),
 		dirtyEntries:   map[image.Name]entry{},
 		tempRefs:       map[image.Name]uint64{},
 		dirtyTempRefs:  map[image.Name]bool{},
 		storedTempRefs: map[image.Name]bool{},
 	}
-	s.integrity = newIntegrity(cfg.OnDamage)
-
-	o := &pebble.Options{
-		FS:                    cfg.Files,
-		DisableWAL:            true,
-		CacheSize:             int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes)),
-		MemTableSize:          memTableBytes,
-		Logger:                silentLogger{},
-		FormatMajorVersion:    pebble.FormatValueSeparation,
-		L0CompactionThreshold: l0CompactionThreshold,
-		L0StopWritesThreshold: 4 * l0CompactionThreshold,
-		ReadOnly:              cfg.ReadOnly,
+	index := databaseConfig{
+		subject:  "snapshots",
+		dir:      cfg.Dir,
+		files:    cfg.Files,
+		readOnly: cfg.ReadOnly,
+		onDamage: func(err error) { _ = s.integrity.noteIndexError(err) },
 	}
-	s.background = listen(o)
-	for i := range o.Levels {
-		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // bits for each key
-		o.Levels[i].BlockSize = blockBytes
-		o.Levels[i].IndexBlockSize = 4 << 10
-	}
-	db, err := pebble.Open(cfg.Dir, o)
-	if err != nil && isDamagedDatabase(err) && !cfg.ReadOnly { // the code Corrupt makes the node replace the store
-		return nil, message.Errorf(message.Corrupt, "the snapshots in %s are damaged: %s", cfg.Dir, describeDamage(err))
-	}
+	var err error
+	s.db, err = openDatabase(index, func(o *pebble.Options) {
+		o.CacheSize = int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes))
+		o.L0CompactionThreshold = l0CompactionThreshold
+		for i := range o.Levels {
+			o.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // bits for each key
+			o.Levels[i].BlockSize = blockBytes
+			o.Levels[i].IndexBlockSize = 4 << 10
+		}
+	})
 	if err != nil {
-		return nil, fmt.Errorf("open the snapshots in %s: %w", cfg.Dir, err)
+		return nil, err
 	}
 
-	s.db = database{db}
-	s.batch = newBatch(s.db)
-	s.stampTables() // so that CheckFiles can notice later changes to them
+	// The packs must follow the index when its directory is set aside.
+	s.cfg.Files = s.db.files
+	s.cfg.Dir = s.db.cfg.dir
 	if err := s.recover(); err != nil {
-		s.background.stop()
 		s.index.close()
-		return nil, errors.Join(err, s.packs.close(), dbOf(s.db).Close())
+		return nil, errors.Join(err, s.packs.close(), s.db.close())
 	}
 	return s, nil
-}
-
-// isDamagedDatabase reports whether Pebble has failed to open because a file is corrupt, missing or truncated.
-func isDamagedDatabase(err error) bool {
-	truncated := strings.Contains(err.Error(), "object size mismatch") // Pebble does not mark this error
-	return truncated || pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist)
-}
-
-// describeDamage returns the text of an error from Pebble, without the placeholder that Pebble appends on a line of its own.
-func describeDamage(err error) string {
-	text, _, _ := strings.Cut(err.Error(), "\n")
-	return text
-}
-
-// silentLogger keeps Pebble out of the node's log. Failures are returned as errors instead.
-type silentLogger struct{}
-
-func (silentLogger) Infof(string, ...any)  {}
-func (silentLogger) Errorf(string, ...any) {}
-func (silentLogger) Fatalf(format string, args ...any) {
-	panic("store: " + fmt.Sprintf(format, args...)) // Pebble requires that Fatalf does not return
 }
 
 // recover opens the packs and releases the temporary references that the previous process left.
@@ -298,35 +268,29 @@ func (s *Store) releaseStoredTempRefs() error {
 
 // scan calls f for every key with the prefix kind, in order. It passes the key without the prefix.
 func (s *Store) scan(kind byte, f func(key, value []byte) error) error {
-	it, err := dbOf(s.db).NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
-	if err != nil {
-		return readError(err)
-	}
-	for ok := it.First(); ok && err == nil; ok = it.Next() {
-		err = f(it.Key()[1:], it.Value())
-	}
-	if closeErr := it.Close(); closeErr != nil {
-		return s.integrity.noteIndexError(readError(closeErr))
-	}
-	return err
+	return s.db.scan([]byte{kind}, []byte{kind + 1}, func(key, value []byte) error { return f(key[1:], value) })
 }
 
-// Close closes the store. All drafts must have been committed or dropped.
+// Close closes the store, and waits for the reads that are in progress. Later calls fail, and open drafts are lost.
 func (s *Store) Close() error {
+	s.compactMu.Lock()
+	defer s.compactMu.Unlock()
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if !s.cfg.ReadOnly {
 		// Make the removals of labels durable, because Remove does not. If this fails, the node removes them again at its next
 		// start.
 		_ = s.commitAndSync()
 	}
-	s.background.stop()
+	s.writeErr = message.Errorf(message.Unavailable, "the node has just closed its snapshot store; try again")
 	s.index.close()
-	return errors.Join(batchOf(s.batch).Close(), s.packs.close(), dbOf(s.db).Close())
+	s.db.refuseUsers()
+	err := s.packs.close()
+	s.mu.Unlock()
+	return errors.Join(err, s.db.close()) // without s.mu, which a reader may need before it ends
 }
 
 // Bytes returns the disk space that the store uses.
-func (s *Store) Bytes() uint64 { return dbOf(s.db).Metrics().DiskSpaceUsage() + s.packs.bytes() }
+func (s *Store) Bytes() uint64 { return s.db.bytes() + s.packs.bytes() }
 
 // Version returns a number that changes whenever a result of ExclusiveBytes may have changed, except through an open draft.
 func (s *Store) Version() uint64 { return s.version.Load() }
@@ -335,40 +299,6 @@ func (s *Store) Version() uint64 { return s.version.Load() }
 func key(kind byte, rest []byte) []byte { return append([]byte{kind}, rest...) }
 
 func packKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte{keyPack}, number) }
-
-// setKey adds a write to the current batch. s.mu is held.
-func (s *Store) setKey(k, value []byte) {
-	s.recordErr(batchOf(s.batch).Set(k, value, nil))
-}
-
-// deleteKey adds a deletion to the current batch. s.mu is held.
-func (s *Store) deleteKey(k []byte) {
-	s.recordErr(batchOf(s.batch).Delete(k, nil))
-}
-
-// get returns a copy of a key's value in Pebble.
-func (s *Store) get(k []byte) (value []byte, found bool, err error) {
-	v, closer, err := dbOf(s.db).Get(k)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, false, nil
-	}
-	if err != nil {
-		return nil, false, readError(err)
-	}
-	value = append([]byte(nil), v...)
-	if err := closer.Close(); err != nil { // Pebble may report an invalid value only here
-		return nil, false, readError(err)
-	}
-	return value, true, nil
-}
-
-// readError converts a read error from Pebble. The code is Corrupt if Pebble's files are damaged.
-func readError(err error) error {
-	if pebble.IsCorruptionError(err) {
-		return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: %s", describeDamage(err))
-	}
-	return fmt.Errorf("read the snapshots: %w", err)
-}
 
 // entry looks up a chunk, including changes that are not yet written to Pebble. s.mu is held.
 func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
@@ -387,7 +317,7 @@ func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
 
 // storedEntry looks up a chunk in Pebble only.
 func (s *Store) storedEntry(n image.Name) (e entry, found bool, err error) {
-	v, found, err := s.get(key(keyEntry, n[:]))
+	v, found, err := s.db.get(key(keyEntry, n[:]))
 	if err == nil && found {
 		e, found, err = parseEntry(n, v)
 	}
@@ -451,7 +381,7 @@ func (s *Store) chunks(names []image.Name, scratch []byte) iter.Seq2[image.Piece
 // It also returns the chunk's location, if index knows it.
 func (s *Store) getChunkWith(index *indexReader, n image.Name) (image.Piece, location, error) {
 	if e, found, _ := index.entry(s.db, n); found {
-		if p, err := s.readChunk(n, e); err == nil {
+		if p, err := s.packs.chunk(n, e); err == nil {
 			return p, e.location, nil
 		}
 	}
@@ -479,7 +409,7 @@ func notStored(n image.Name) error {
 // counts only if lookup then returns the same location.
 func (s *Store) readCurrent(n image.Name, e entry, lookup func(image.Name) (entry, bool, error)) (image.Piece, error) {
 	for {
-		p, failure := s.readChunk(n, e)
+		p, failure := s.packs.chunk(n, e)
 		if failure == nil {
 			return p, nil
 		}
@@ -504,16 +434,6 @@ func (s *Store) readCurrent(n image.Name, e entry, lookup func(image.Name) (entr
 	}
 }
 
-// readChunk reads a chunk and verifies it against its name.
-func (s *Store) readChunk(n image.Name, e entry) (image.Piece, error) {
-	body, err := s.packs.body(e.location, e.size)
-	p := image.Piece{Kind: e.kind, Body: body}
-	if err == nil && p.Name() == n {
-		return p, nil
-	}
-	return image.Piece{}, message.Errorf(message.Corrupt, "snapshot chunk %s is damaged on this node's disk", n)
-}
-
 // syncBodies makes the bodies of the dirty entries durable, before the entries are written (CHUNKSTORE5). If no live entry has an
 // unsynced body, the write buffer has only garbage, and it discards that instead. So deletions can be committed even on a full
 // disk. s.mu is held.
@@ -530,8 +450,8 @@ func (s *Store) syncBodies() error {
 	return nil
 }
 
-// commitBatch writes all pending changes to Pebble in one atomic batch, which is not yet durable. If the bodies do not fit on the
-// disk, the changes remain pending. s.mu is held.
+// commitBatch writes all pending changes to Pebble in one atomic batch, which is not yet durable. If the disk is full, the
+// changes remain pending. s.mu is held.
 func (s *Store) commitBatch() error {
 	s.index.close() // its iterator would not see this batch; the next lookup opens a new one
 	if s.writeErr != nil {
@@ -540,6 +460,9 @@ func (s *Store) commitBatch() error {
 	if err := s.syncBodies(); err != nil {
 		return err
 	}
+	if err := s.db.awaitSpace(); err != nil {
+		return fmt.Errorf("write a snapshot: %w", err)
+	}
 
 	if plantedSplitBatch { // a deliberate bug for tests; see plant.go
 		s.splitBatch()
@@ -547,10 +470,9 @@ func (s *Store) commitBatch() error {
 	s.addChangesToBatch()
 
 	if s.writeErr == nil {
-		s.recordErr(batchOf(s.batch).Commit(pebble.NoSync))
+		s.recordErr(s.db.commit(s.batch))
 	}
-	s.recordErr(batchOf(s.batch).Close())
-	s.batch = newBatch(s.db)
+	s.batch = newBatch()
 	clear(s.dirtyEntries)
 	clear(s.dirtyTempRefs)
 	return s.writeErr
@@ -560,7 +482,7 @@ func (s *Store) commitBatch() error {
 func (s *Store) addChangesToBatch() {
 	for number, x := range s.packs.all {
 		if x.live != x.storedLive {
-			s.setKey(packKey(number), binary.BigEndian.AppendUint64(nil, x.live))
+			s.batch.set(packKey(number), binary.BigEndian.AppendUint64(nil, x.live))
 			x.storedLive = x.live
 		}
 	}
@@ -568,18 +490,18 @@ func (s *Store) addChangesToBatch() {
 	for n, e := range s.dirtyEntries {
 		if e.count > 0 {
 			s.filter.add(n)
-			s.setKey(key(keyEntry, n[:]), e.encode())
+			s.batch.set(key(keyEntry, n[:]), e.encode())
 		} else {
-			s.deleteKey(key(keyEntry, n[:]))
+			s.batch.delete(key(keyEntry, n[:]))
 		}
 	}
 
 	for n := range s.dirtyTempRefs {
 		if count := s.tempRefs[n]; count > 0 {
-			s.setKey(key(keyTempRefs, n[:]), binary.BigEndian.AppendUint64(nil, count))
+			s.batch.set(key(keyTempRefs, n[:]), binary.BigEndian.AppendUint64(nil, count))
 			s.storedTempRefs[n] = true
 		} else if s.storedTempRefs[n] {
-			s.deleteKey(key(keyTempRefs, n[:]))
+			s.batch.delete(key(keyTempRefs, n[:]))
 			delete(s.storedTempRefs, n)
 		}
 	}
@@ -605,25 +527,11 @@ func (s *Store) commitAndSync() error {
 	if err := s.commitBatch(); err != nil {
 		return err
 	}
-	select {
-	case <-s.background.writeErrors: // discard an earlier error
-	default:
-	}
-
-	// There is no write-ahead log, so only a flush makes the batch durable. Pebble retries a failed flush without end, and
-	// reports the error only to the background listener.
-	done, err := dbOf(s.db).AsyncFlush()
-	if err != nil {
-		s.recordErr(err)
-		return s.writeErr
-	}
-	select {
-	case <-done:
-		s.unsyncedRepairs = false
-		return nil
-	case err := <-s.background.writeErrors:
+	if err := s.db.sync(); err != nil {
 		return fmt.Errorf("write a snapshot: %w", err)
 	}
+	s.unsyncedRepairs = false
+	return nil
 }
 
 // checkFreeSpace returns an error if the remaining disk space is reserved for the Raft log (CHUNKSTORE4).

@@ -27,6 +27,14 @@ func open(t *testing.T, files vfs.FS) *Store {
 	return s
 }
 
+// openWhole is open for files that must not look damaged (DATABASE3).
+func openWhole(t *testing.T, files vfs.FS) *Store {
+	t.Helper()
+	s, err := openStore(Config{Dir: "store", Files: files, PackSize: 20_000, MinReclaim: 10_000})
+	succeed(t, err)
+	return s
+}
+
 // writePages writes a tree of pages that depends on seed, and returns its root. Different seeds share most pages.
 func writePages(sink image.Sink, seed int) (image.Name, error) {
 	m := image.NewMemory(sink)
@@ -259,7 +267,7 @@ func TestPowerCuts(t *testing.T) {
 			}
 			after := files.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 			_ = s.Close()
-			files, s = after, open(t, after)
+			files, s = after, openWhole(t, after)
 			checkConsistent(t, s)
 			for label, root := range known { // CHUNKSTORE2
 				if l, ok, err := s.Label(label); err != nil || !ok || l.Roots[0] != root {
@@ -414,8 +422,10 @@ func TestBitFlipsInClosedStore(t *testing.T) {
 		}
 		flipBit(t, files, rng)
 		s, err := Open(Config{Dir: "store", Files: files})
-		if err != nil {
+		succeed(t, err)
+		if len(findSetAside(files, "/store")) > 0 {
 			found++
+			succeed(t, s.Close())
 			continue
 		}
 		broken := 0
@@ -436,9 +446,8 @@ func TestBitFlipsInClosedStore(t *testing.T) {
 			t.Errorf("seed %d: nothing was found, and yet: %v", seed, err)
 		}
 		if err != nil { // the metadata is damaged
-			if err := s.Clear(); err != nil {
-				t.Errorf("seed %d: %v", seed, err)
-			}
+			succeed(t, errors.Join(s.SetAside(err), s.Close()))
+			s = open(t, files)
 			if n := checkConsistent(t, s); n != 0 {
 				t.Errorf("seed %d: %d pieces are left", seed, n)
 			}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"slices"
 	"sync"
@@ -12,13 +11,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"dmalloc/message"
 )
 
-// Pebble answers lookups from its cache, so they can succeed although the index on the disk would not survive a restart. The store
-// therefore reads the files of Pebble's tables itself. If it finds damage early, the cache can still locate the chunks, so that
-// they can be copied to a new store.
+// Pebble answers lookups from its cache, so they can succeed although the files on the disk would not survive a restart. A database
+// therefore reads the files of Pebble's tables itself. If it finds damage early, the cache still has the data, which can then be
+// copied to a new store.
+
+const tableSuffix = ".sst"
 
 // tableStamps has, by file name, the stamp (size, modification time and inode) that each table had at Open or at its last
 // verification. Pebble never changes a table, so a different stamp means that another program has.
@@ -49,87 +48,109 @@ func (t *tableStamps) keepOnly(names []string) {
 	maps.DeleteFunc(t.byName, func(name string, _ fileStamp) bool { return !slices.Contains(names, name) })
 }
 
-// VerifyIndex verifies the checksums of all tables of the index, as they are on the disk. The error has the code Corrupt if one is
-// damaged.
-func (s *Store) VerifyIndex() error {
-	return s.verifyTables(s.tableFiles(), s.countWork)
+// tableFiles returns the names of the tables that Pebble uses.
+func (d *database) tableFiles() (names []string) {
+	if d.enter() != nil {
+		return nil
+	}
+	defer d.leave()
+	levels, _ := dbOf(d).SSTables() // without options, it cannot fail
+	for _, tables := range levels {
+		for i := range tables {
+			names = append(names, tables[i].BackingSSTNum.String()+tableSuffix)
+		}
+	}
+	return names
 }
 
-// stampTables records the stamps of all tables, so that the first CheckFiles does not read the whole index. That is safe at
-// Open: Pebble's cache is still empty, so ordinary lookups read the files and notice any existing damage.
-func (s *Store) stampTables() {
-	for _, name := range s.tableFiles() {
-		s.tables.set(name, s.stampOfTable(name))
+// stampTables records the stamps of all tables, so that the first checkFiles does not read them all. That is safe at the
+// start: Pebble's cache is still empty, so ordinary lookups read the files and notice any existing damage.
+func (d *database) stampTables() {
+	for _, name := range d.tableFiles() {
+		d.tables.set(name, d.stampOfTable(name))
 	}
 }
 
-// verifyChangedTables verifies the tables that another program has changed. It also verifies new ones, because they may have been
-// changed before the store first saw them.
-func (s *Store) verifyChangedTables() error {
-	names := s.tableFiles()
-	s.tables.keepOnly(names)
-
-	unchanged := func(name string) bool { return s.tables.matches(name, s.stampOfTable(name)) }
-	changed := slices.DeleteFunc(names, unchanged)
-	return s.verifyTables(changed, s.countWork)
+func (d *database) stampOfTable(name string) fileStamp {
+	return stampOf(d.files.Stat(d.files.PathJoin(d.cfg.dir, name)))
 }
 
-func (s *Store) stampOfTable(name string) fileStamp {
-	return stampOf(s.cfg.Files.Stat(s.cfg.Files.PathJoin(s.cfg.Dir, name)))
+// checkFiles returns an error if the database is known to be damaged, or lacks a file. It verifies the tables that another program
+// has changed. It also verifies new ones, because they may have been changed before the database first saw them.
+func (d *database) checkFiles(ctx context.Context, pace func(bytes uint64) error) error {
+	if err := d.damaged(); err != nil {
+		return err
+	}
+	// Pebble replaces a marker by creating one and deleting the other, and a listing during that may miss both.
+	if d.checkListing() != nil {
+		if err := d.checkListing(); err != nil {
+			return d.readError(err)
+		}
+	}
+
+	names := d.tableFiles()
+	d.tables.keepOnly(names)
+	unchanged := func(name string) bool { return d.tables.matches(name, d.stampOfTable(name)) }
+	return d.verifyTables(ctx, slices.DeleteFunc(names, unchanged), pace)
 }
 
-// countWork is the pace function for verifyTables that never waits. It only reports progress, and ends the verification if the
-// store's context has ended.
-func (s *Store) countWork(bytes uint64) error {
-	s.work.Add(bytes)
-	return s.cfg.Context.Err()
+// checkListing returns an error if the directory lacks a file without which Pebble cannot find its tables.
+func (d *database) checkListing() error {
+	names, err := d.files.List(d.cfg.dir)
+	if err != nil {
+		return err
+	}
+	return checkMarkers(names)
 }
 
 // verifyTables calls pace with the size of each table before it reads it, and stops if that returns an error.
-func (s *Store) verifyTables(names []string, pace func(bytes uint64) error) error {
+func (d *database) verifyTables(ctx context.Context, names []string, pace func(bytes uint64) error) error {
 	for _, name := range names {
-		stamp := s.stampOfTable(name) // before the read, so that the next check notices a change during it
+		stamp := d.stampOfTable(name) // before the read, so that the next check notices a change during it
 		if err := pace(uint64(stamp.size)); err != nil {
 			return err
 		}
-		if err := s.verifyTable(name); err != nil {
+		if err := d.verifyTable(ctx, name); err != nil {
 			return err
 		}
-		s.tables.set(name, stamp)
+		d.tables.set(name, stamp)
 	}
 	return nil
 }
 
-// verifyTable verifies the checksums of one table. It ignores a table that Pebble no longer uses.
-func (s *Store) verifyTable(name string) error {
-	f, err := s.cfg.Files.Open(s.cfg.Files.PathJoin(s.cfg.Dir, name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // Pebble has merged it into another table; if not, checkIndexFiles reports it
+// verifyTable verifies the checksums of one table. It ignores a table that Pebble has merged into another one meanwhile.
+func (d *database) verifyTable(ctx context.Context, name string) error {
+	f, err := d.files.Open(d.files.PathJoin(d.cfg.dir, name))
+	if err == nil {
+		err = verifyChecksums(ctx, f)
 	}
-	if err != nil {
-		return fmt.Errorf("check the snapshot files: %w", err)
-	}
-
-	damage := verifyChecksums(s.cfg.Context, f)
-	if damage == nil || !slices.Contains(s.tableFiles(), name) {
+	if err == nil || !slices.Contains(d.tableFiles(), name) {
 		return nil
 	}
-	err = message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s: %s", name, describeDamage(damage))
-	return s.integrity.noteIndexError(err) // marks the whole index as corrupt, and returns err
+	return d.readError(fmt.Errorf("file %s: %w", name, err))
 }
 
-// verifyChecksums reads all blocks of a table with a reader that has no cache. It closes f.
+// verifyChecksums reads all blocks of a table. It closes f.
 func verifyChecksums(ctx context.Context, f vfs.File) error {
+	reader, err := openTable(ctx, f)
+	if err != nil {
+		return err
+	}
+	return errors.Join(reader.ValidateBlockChecksums(), reader.Close())
+}
+
+// openTable returns a reader that has no cache. The reader closes f, and so does a failure.
+func openTable(ctx context.Context, f vfs.File) (*sstable.Reader, error) {
 	readable, err := sstable.NewSimpleReadable(f)
 	if err != nil {
-		return errors.Join(err, f.Close())
+		return nil, errors.Join(err, f.Close())
 	}
 
 	var o pebble.Options
 	o.EnsureDefaults()
 	reader, err := sstable.NewReader(context.WithoutCancel(ctx), readable, o.MakeReaderOptions())
 	if err != nil {
-		return errors.Join(err, f.Close())
+		return nil, errors.Join(err, f.Close())
 	}
-	return errors.Join(reader.ValidateBlockChecksums(), reader.Close())
+	return reader, nil
 }

@@ -17,7 +17,7 @@ func storeWithTable(t *testing.T) (*Store, string) {
 	succeed(t, err)
 	t.Cleanup(func() { succeed(t, s.Close()) })
 	commitPages(t, s, "a", 1)
-	return s, filepath.Join(dir, s.tableFiles()[0])
+	return s, filepath.Join(dir, s.db.tableFiles()[0])
 }
 
 func TestScrubVerifiesTheIndexBehindTheCache(t *testing.T) {

@@ -4,8 +4,12 @@ import (
 	"cmp"
 	"encoding/binary"
 	"iter"
+	"slices"
 	"time"
 
+	"golang.org/x/mod/sumdb/tlog"
+
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
@@ -14,16 +18,21 @@ import (
 	"dmalloc/message"
 )
 
-// A node can lack leaves of a company in two ways, and the backfill loop fetches both kinds from other nodes:
+// A node can lack leaves of a company in three ways:
 //
-//   - Its replica has started from a snapshot, which has only the right edge of the current tree. The store then records the
-//     missing leaves as a gap.
-//   - The company has trees of earlier generations, of which a snapshot has nothing. No gap is recorded for those. The node finds
-//     them by following the first leaf of each tree to the tree before it (lineage).
+//   - Its replica has started from a snapshot, which has only the right edge of the current tree.
+//   - The company has trees of earlier generations, of which a snapshot has nothing. The node finds them by following the first
+//     leaf of each tree to the tree before it (lineage).
+//   - Its store was damaged, and has been replaced (store.go).
 //
-// The store checks the fetched leaves against the gap's Merkle root, and fails with Corrupt if they do not produce it.
+// The backfill loop need not know the reason. It gives the store the size and root of each tree, and the store finds the missing
+// leaves, fetches them, and verifies them against that root.
 
-const backfillRetry = 2 * time.Second // delay after a failed backfill
+const (
+	backfillRetry = 2 * time.Second // delay after a failed backfill
+	// storeDelay is how long a leaf may take from a replica's state to the store. Until then, it only seems to be missing.
+	storeDelay = 100 * time.Millisecond
+)
 
 // backfillLoop fetches missing leaves from other nodes until the node stops.
 func (l *Ledger) backfillLoop() {
@@ -50,13 +59,23 @@ func (l *Ledger) backfill() error {
 		return nil
 	}
 	s, err := l.openStore()
+	if err == nil {
+		err = l.salvage(s)
+	}
 	if err != nil {
+		l.noteFailure(err)
 		return err
 	}
 
 	var failed error
+	var complete []message.CompanyID
 	for _, r := range l.host.Replicas() {
+		loaded := r.Status().Applied > 0 // until then, its tree only seems to be empty
 		err := l.fillCompany(s, r)
+		if err == nil && loaded {
+			complete = append(complete, r.ID)
+		}
+
 		l.fetchMu.Lock()
 		if err != nil {
 			lost := message.CodeOf(err) == message.Missing
@@ -67,7 +86,19 @@ func (l *Ledger) backfill() error {
 		}
 		l.fetchMu.Unlock()
 	}
-	return failed
+	if failed != nil {
+		return failed
+	}
+	return l.discardSalvaged(complete)
+}
+
+// noteFailure records an error that keeps all companies from getting their missing leaves.
+func (l *Ledger) noteFailure(err error) {
+	l.fetchMu.Lock()
+	defer l.fetchMu.Unlock()
+	for id, f := range l.fetches {
+		l.fetches[id] = f.After(err, false)
+	}
 }
 
 // missing reports the companies whose leaves this node has yet to fetch.
@@ -88,42 +119,26 @@ func (l *Ledger) missing() (all []message.MissingCopies) {
 	return all
 }
 
-// fillCompany fetches the missing leaves of a replica's company. It first fills the recorded gaps. If that succeeds, it completes
-// the trees of earlier generations.
-func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
-	gaps, err := s.Gaps()
-	head, _ := treeHead(r) // the checkpoint of the replica's current tree
-	for _, g := range gaps {
-		if g.Company != r.ID {
-			continue
-		}
-		failed := l.fillGap(s, g)
-
-		// Compatibility: older programs could record a gap with the root of another cluster's tree, so the fetched leaves do not
-		// match it. Find this cluster's checkpoint of the gap's generation, and retry with its root and size.
-		for c := range lineage(s, head) {
-			wrongRoot := message.CodeOf(failed) == message.Corrupt
-			sameTree := c.Origin.Cluster == l.cluster && c.Origin.Generation == g.Generation
-			coversGap := c.Size >= g.To
-			if wrongRoot && sameTree && coversGap && c.Root != g.Root {
-				failed = l.fillGap(s, chunkstore.Gap{Tree: g.Tree, From: g.From, To: c.Size, Root: c.Root})
-			}
-		}
-		err = cmp.Or(failed, err)
+// fillCompany fetches the missing leaves of a replica's company, in its current tree and in those of earlier generations.
+func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) (failed error) {
+	head, _, err := treeHead(r)
+	if err != nil {
+		return err
 	}
-
-	// Complete the trees of the earlier generations.
 	for c := range lineage(s, head) {
-		if err != nil || c.Origin == head.Origin { // do nothing after a failure, and skip the current tree
+		if !l.hasLeaves(c) {
 			continue
 		}
-		g := chunkstore.Gap{Tree: treeOf(c), To: c.Size, Root: c.Root}
-		g.From, err = s.Size(g.Tree, g.To) // the first leaf after those that are stored
-		if err == nil && g.From < g.To {
-			err = l.fillGap(s, g)
+		err := l.fillTree(s, c)
+		if message.CodeOf(err) == message.Missing && c == head && wait.Sleep(l.host.Context(), storeDelay) {
+			err = l.fillTree(s, c)
 		}
+		failed = cmp.Or(failed, err)
 	}
-	return err
+	if kept := l.salvaged; message.CodeOf(failed) == message.Missing && len(kept) > 0 {
+		return message.Errorf(message.Missing, "%s", health.KeptStore(kept[len(kept)-1]))
+	}
+	return failed
 }
 
 // lineage yields the checkpoint c, and then the last checkpoint of each earlier generation, newest first. It finds each of them
@@ -145,33 +160,51 @@ func treeOf(c translog.Checkpoint) chunkstore.Tree {
 	return chunkstore.Tree{Company: c.Origin.Company, Generation: c.Origin.Generation}
 }
 
-// fillGap durably fills a gap from the first node that has the leaves. The error has the code Missing only if all nodes have
+// fillTree durably fetches the missing leaves of a checkpoint's tree. The error has the code Missing only if all nodes have
 // answered, and none has them.
-func (l *Ledger) fillGap(s *chunkstore.Ledger, g chunkstore.Gap) error {
-	failed := error(message.Errorf(message.Missing, "no other node has the receipts of company %s", g.Company))
-	for _, to := range service.Peers(l.host.Directory(), l.host.ID(), g.Company) {
-		err := s.Fill(g, func(from int64) ([][]byte, error) {
-			return l.fetchLeaves(to, g, from)
-		})
-		if err == nil {
-			return s.Sync()
-		}
-		if message.CodeOf(err) != message.Missing {
-			failed = err
-		}
+func (l *Ledger) fillTree(s *chunkstore.Ledger, c translog.Checkpoint) error {
+	var sources []chunkstore.LeafSource
+	for _, node := range service.Peers(l.host.Directory(), l.host.ID(), c.Origin.Company) {
+		sources = append(sources, peerTree{l.host, node, c})
 	}
-	return failed
+	return s.Complete(treeOf(c), c.Size, c.Root, sources)
 }
 
-// fetchLeaves fetches the next batch of a gap's leaves from a node.
-func (l *Ledger) fetchLeaves(to message.NodeID, g chunkstore.Gap, from int64) (all [][]byte, err error) {
-	ctx, cancel := wait.Within(l.host.Context(), service.QueryTimeout)
-	defer cancel()
-	m := message.New(message.LEAVES)
-	m.Company = g.Company
-	message.Set(m, message.TreeRequest{Generation: g.Generation, Size: uint64(g.To), Leaf: uint64(from)})
+// peerTree is another node's copy of a checkpoint's tree. It implements chunkstore.LeafSource.
+type peerTree struct {
+	host       service.Host
+	node       message.NodeID
+	checkpoint translog.Checkpoint
+}
 
-	a, err := l.host.Heap().Ask(ctx, to, m)
+// ask sends a request about the tree.
+func (p peerTree) ask(op message.Op, q message.TreeRequest) (*message.Message, error) {
+	ctx, cancel := wait.Within(p.host.Context(), service.QueryTimeout)
+	defer cancel()
+	m := message.New(op)
+	m.Company = p.checkpoint.Origin.Company
+	q.Generation = p.checkpoint.Origin.Generation
+	q.Size = uint64(p.checkpoint.Size)
+	message.Set(m, q)
+	return p.host.Heap().Ask(ctx, p.node, m)
+}
+
+func (p peerTree) Extends(old int64) (proof tlog.TreeProof, err error) {
+	a, err := p.ask(message.PROVE, message.TreeRequest{OldSize: uint64(old)})
+	if err != nil {
+		return nil, err
+	}
+	if len(a.Data)%tlog.HashSize != 0 {
+		return nil, message.Errorf(message.Corrupt, "node %s sent a truncated proof", p.node)
+	}
+	for h := range slices.Chunk(a.Data, tlog.HashSize) {
+		proof = append(proof, tlog.Hash(h))
+	}
+	return proof, nil
+}
+
+func (p peerTree) Leaves(from int64) (all [][]byte, err error) {
+	a, err := p.ask(message.LEAVES, message.TreeRequest{Leaf: uint64(from)})
 	if err != nil {
 		return nil, err
 	}
@@ -180,14 +213,14 @@ func (l *Ledger) fetchLeaves(to message.NodeID, g chunkstore.Gap, from int64) (a
 	for b := a.Data; len(b) > 0; {
 		size, n := binary.Uvarint(b)
 		if n <= 0 || size > uint64(len(b)-n) {
-			return nil, message.Errorf(message.Corrupt, "node %s sent truncated leaves", to)
+			return nil, message.Errorf(message.Corrupt, "node %s sent truncated leaves", p.node)
 		}
 		end := n + int(size)
 		all = append(all, b[n:end])
 		b = b[end:]
 	}
 	if len(all) == 0 {
-		return nil, message.Errorf(message.Missing, "node %s does not have leaf %d of company %s", to, from, g.Company)
+		return nil, message.Errorf(message.Missing, "node %s does not have leaf %d of company %s", p.node, from, p.checkpoint.Origin.Company)
 	}
 	return all, nil
 }

@@ -4,6 +4,7 @@
 //	an entry is applied    ──▶ its leaves are appended to the store
 //	Raft takes a snapshot  ──▶ Sync, before the log is truncated
 //	a snapshot arrives     ──▶ Adopt ──▶ the backfill loop fetches the missing leaves from other nodes
+//	damage is found        ──▶ an empty store ──▶ the backfill loop copies what is readable, and fetches the rest
 //	SIGN                   ──▶ a signed checkpoint
 //	PROVE, LEAVES          ──▶ a proof, or a range of leaves, from the store
 //
@@ -16,8 +17,10 @@
 //
 //	RECEIPTS1  A node signs only a root that follows from the entries that it has applied.
 //	RECEIPTS2  A leaf is durable before the log entry that produced it is truncated.
-//	RECEIPTS3  A node that cannot store a leaf stops, because it could never prove that leaf.
+//	RECEIPTS3  Applying an entry never waits for a store that has failed. The node replaces a damaged store at once. If it cannot
+//	           store a leaf for another reason, such as a full disk, it stops, because it could never prove that leaf.
+//	RECEIPTS4  A damaged store is deleted only after the node has all leaves of its companies again.
 //
-// The store is opened on first use, since most clusters never issue a receipt. The only goroutine is the backfill loop.
-// docs/design/receipts.md explains the design. Next: package translog, which has the formats and the verifier.
+// The store is opened on first use, since most clusters never issue a receipt. The goroutines are the backfill loop and those of the
+// search for damage. docs/design/receipts.md explains the design. Next: package translog, which has the formats and the verifier.
 package receipts

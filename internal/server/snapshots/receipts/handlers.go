@@ -48,7 +48,10 @@ func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 // sign signs the current checkpoint, or the earlier one that m names (RECEIPTS1).
 func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	index := r.Status().Applied // read first, so that the tree is at least as new as the index
-	now, _ := treeHead(r)       // the current checkpoint
+	now, _, err := treeHead(r)  // the current checkpoint
+	if err != nil {
+		return m.Fail(err)
+	}
 	q := m.TreeRequest()
 	isCurrent := q.Generation == now.Origin.Generation && q.Size == uint64(now.Size)
 	if q.Size != 0 && !isCurrent { // size 0 asks for the current checkpoint
@@ -179,6 +182,12 @@ func (l *Ledger) serveFromStore(m *message.Message, reply service.Reply, f store
 		}
 		a := m.Answer(message.Done, "")
 		tree := chunkstore.Tree{Company: m.Company, Generation: m.TreeRequest().Generation}
-		return a, f(s, tree, a)
+		salvaging := l.isSalvageDue() // read first, because the salvage may end during f
+		err = f(s, tree, a)
+		// Missing would say that the leaves are not coming, and Corrupt that they are beyond repair.
+		if err != nil && (s.Damage() != nil || (salvaging && message.CodeOf(err) == message.Missing)) {
+			return nil, message.Errorf(message.Unavailable, "node %s is repairing its store of receipts; try again", l.host.ID())
+		}
+		return a, err
 	})
 }

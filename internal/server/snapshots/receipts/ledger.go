@@ -29,8 +29,17 @@ type Ledger struct {
 	key     *translog.Key
 	wake    chan struct{} // requests a backfill; capacity 1
 
-	mu    sync.Mutex         // guards files
+	mu    sync.Mutex         // guards the next three fields
 	files *chunkstore.Ledger // nil until openStore has opened it
+	// retired are the stores that this process has set aside, and whose leaves it has yet to copy to files. The latest of those
+	// leaves are only in memory.
+	retired []*chunkstore.Ledger
+	// salvageDue says that stores have been set aside, whether by this process or by an earlier one, and that files may lack
+	// leaves that they have.
+	salvageDue bool
+
+	salvaged []string          // the directories of the stores that have been copied; used only by the backfill loop
+	patrol   chunkstore.Patrol // the periodic search for damage
 
 	fetchMu sync.Mutex                          // not mu, which is held while the store opens
 	fetches map[message.CompanyID]service.Fetch // the companies that may lack leaves, with the outcome of fetching them
@@ -70,6 +79,7 @@ func (l *Ledger) Service() service.Service {
 			message.LEAVES: l.handleLeaves,
 		},
 		Run:     l.backfillLoop,
+		Tick:    l.tick,
 		Applied: l.applied,
 		Restored: func(id message.CompanyID) {
 			if r := l.host.Replica(id); r != nil {
@@ -107,54 +117,13 @@ func loadOrCreateKey(dir, name string) (*translog.Key, error) {
 	return translog.NewKey(name, seed)
 }
 
-// openStore opens the store on first use, because most clusters never issue a receipt.
-func (l *Ledger) openStore() (*chunkstore.Ledger, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.files != nil {
-		return l.files, nil
-	}
-	s, err := chunkstore.OpenLedger(filepath.Join(l.host.Dir(), ledgerDir), nil)
-	if err != nil {
-		return nil, fmt.Errorf("node %s: %w", l.host.ID(), err)
-	}
-	l.files = s
-	return s, nil
-}
-
-// empty reports whether this node has never stored a leaf.
-func (l *Ledger) empty() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.files != nil {
-		return false
-	}
-	_, err := os.Stat(filepath.Join(l.host.Dir(), ledgerDir))
-	return errors.Is(err, fs.ErrNotExist)
-}
-
-func (l *Ledger) close() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.files == nil {
-		return nil
-	}
-	return l.files.Close()
-}
-
 // applied is the hook that runs after a replica has applied log entries. It stores the Merkle tree leaves that they produced.
-// No other part of applying an entry waits for the disk, and only entries with receipts have leaves. If the write fails, the
-// node stops (RECEIPTS3).
+// No other part of applying an entry waits for the disk, and only entries with receipts have leaves.
 func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
 	if len(a.Leaves) == 0 {
 		return
 	}
-	s, err := l.openStore()
-	if err == nil {
-		err = s.Put(id, a.Leaves)
-	}
-	if err != nil {
-		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", id, err))
+	if !l.write(id, func(s *chunkstore.Ledger) error { return s.Put(id, a.Leaves) }) {
 		return
 	}
 
@@ -174,6 +143,9 @@ func (l *Ledger) Sync(message.CompanyID) error {
 	if err == nil {
 		err = s.Sync()
 	}
+	if err == nil && len(l.retiredStores()) > 0 {
+		err = errors.New("the node is still copying the receipts from its damaged store")
+	}
 	if err != nil {
 		l.host.Log().Warn("log compaction skipped because receipts could not be written", "error", err)
 	}
@@ -183,29 +155,27 @@ func (l *Ledger) Sync(message.CompanyID) error {
 // Adopt is for a replica whose state came from a Raft snapshot, or from a restore or recovery. Such a state has only the right
 // edge of the tree. Adopt stores that edge, and schedules the backfill of the leaves that this node lacks.
 func (l *Ledger) Adopt(r *owner.Replica) {
-	checkpoint, edge := treeHead(r)
-	// A snapshot that was loaded from another cluster has the edge of that cluster's tree, but no node here has its leaves.
-	if checkpoint.Size == 0 || checkpoint.Origin.Cluster != l.cluster {
+	checkpoint, edge, err := treeHead(r)
+	if err != nil { // the replica is withdrawn, and Adopt is called again for the state that repairs it
 		return
 	}
-
-	s, err := l.openStore()
-	if err == nil {
-		err = s.Adopt(treeOf(checkpoint), edge)
+	if l.hasLeaves(checkpoint) && l.write(r.ID, func(s *chunkstore.Ledger) error { return s.Adopt(treeOf(checkpoint), edge) }) {
+		l.requestBackfill(r.ID)
 	}
-	if err != nil {
-		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", r.ID, err))
-		return
-	}
-	l.requestBackfill(r.ID)
 }
 
-// treeHead returns the current checkpoint and right edge of a replica's tree.
-func treeHead(r *owner.Replica) (checkpoint translog.Checkpoint, edge translog.Edge) {
-	service.View(r, func(c *company.Company) {
+// hasLeaves reports whether the nodes should have leaves of a tree. A snapshot that was loaded from another cluster has the edge
+// of that cluster's tree, but no node here has its leaves.
+func (l *Ledger) hasLeaves(c translog.Checkpoint) bool {
+	return c.Size > 0 && c.Origin.Cluster == l.cluster
+}
+
+// treeHead returns the current checkpoint and right edge of a replica's tree. It fails if the replica is withdrawn.
+func treeHead(r *owner.Replica) (checkpoint translog.Checkpoint, edge translog.Edge, err error) {
+	err = service.View(r, func(c *company.Company) {
 		checkpoint, edge = c.ReceiptCheckpoint()
 	})
-	return checkpoint, edge
+	return checkpoint, edge, err
 }
 
 // requestBackfill notes that a company may lack leaves, and wakes the backfill loop.

@@ -1,30 +1,14 @@
 package chunkstore
 
 import (
-	"io"
+	"errors"
+	"io/fs"
 	"os"
 	"strings"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"dmalloc/message"
 )
-
-// Retire renames the store's directory to dir, so that a new store can be opened in its place. The store then refuses changes, but
-// still serves what it can read, even from index files that have been deleted. The caller must still close it.
-func (s *Store) Retire(dir string) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := s.files.move(dir); err != nil {
-		return err
-	}
-
-	s.background.retired.Store(true) // the listener now slows down Pebble's retries of failed compactions
-	// Every later commit fails with writeErr.
-	s.writeErr = message.Errorf(message.Unavailable, "the node has just replaced its damaged snapshot store; try again")
-	return nil
-}
 
 // movableFS lets an open store follow its directory to a new name. Pebble cannot move a database, and cannot be closed and
 // reopened while it is being read. So Pebble keeps using the old paths, and movableFS translates them. Otherwise Pebble's
@@ -33,9 +17,8 @@ type movableFS struct {
 	vfs.FS
 	nominal string // the directory by which the store knows its files
 
-	mu     sync.RWMutex // guards the fields below, and is held for as long as a path is in use
+	mu     sync.RWMutex // guards actual, and is held for as long as a path is in use
 	actual string       // the directory's current path
-	lock   io.Closer    // Pebble's lock on the directory
 }
 
 func newMovableFS(files vfs.FS, dir string) *movableFS {
@@ -43,43 +26,26 @@ func newMovableFS(files vfs.FS, dir string) *movableFS {
 	return &movableFS{FS: files, nominal: home, actual: home}
 }
 
-// move renames the directory, and releases its lock.
+// move renames the directory. If that has been deleted, move creates an empty one, so that Pebble's pending flushes can end.
 func (m *movableFS) move(to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.FS.Rename(m.actual, to); err != nil {
-		return err
+	err := m.FS.Rename(m.actual, to)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = m.FS.MkdirAll(to, privateDir)
 	}
-
-	m.actual = to
-	// The new store needs the lock at the old path. If it cannot be released, opening that store reports the error.
-	_ = m.lock.Close()
-	return nil
+	if err == nil {
+		m.actual = to
+	}
+	return err
 }
 
 // locate returns the current path of a file. m.mu is held.
 func (m *movableFS) locate(path string) string {
-	if rest, inside := strings.CutPrefix(path, m.nominal); inside {
+	if rest, found := strings.CutPrefix(path, m.nominal); found && (rest == "" || os.IsPathSeparator(rest[0])) {
 		return m.actual + rest
 	}
 	return path
-}
-
-// closerFunc makes a function an io.Closer.
-type closerFunc func() error
-
-func (f closerFunc) Close() error { return f() }
-
-// Lock remembers the lock for move. Both move and Pebble close it, so only the first Close has an effect.
-func (m *movableFS) Lock(path string) (io.Closer, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	lock, err := m.FS.Lock(m.locate(path))
-	if err != nil {
-		return nil, err
-	}
-	m.lock = closerFunc(sync.OnceValue(lock.Close))
-	return m.lock, nil
 }
 
 func (m *movableFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, error) {

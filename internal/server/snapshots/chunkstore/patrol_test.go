@@ -1,4 +1,4 @@
-package snapshots
+package chunkstore
 
 import (
 	"testing"
