@@ -169,7 +169,8 @@ func (d *rich) regions() iter.Seq[bitflip.Region] {
 func (d *rich) countInstances() map[string]int {
 	count := map[string]int{}
 	for r := range d.regions() {
-		if r.Kind == bitflip.Data {
+		isLock := strings.Contains(r.Path, ".mu.") // a flip can block its users for ever
+		if r.Kind == bitflip.Data && !isLock {
 			count[r.Path]++
 		}
 	}
