@@ -60,6 +60,9 @@ func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if r.Partial != "" {
 		result.Fields = append(result.Fields, repl.Field{"partial", r.Partial})
 	}
+	if len(r.Repairs) > 0 {
+		result.Fields = append(result.Fields, repl.Field{"repairs", r.Repairs})
+	}
 	return result, nil
 }
 

@@ -20,7 +20,7 @@ func Repair(log *slog.Logger, node message.NodeID, r message.Repair, first bool)
 	case r.Stage == message.Unrepaired:
 		level, event = slog.LevelError, "damage cannot be repaired yet"
 	case r.Stage.Complete():
-		level, event = slog.LevelInfo, "damage repaired"
+		event = "damage repaired" // a warning too, so that a log that shows the damage also shows its end
 	}
 	log.Log(context.Background(), level, event, "part", Part,
 		"company", r.Company, "case", r.Number, "stage", r.Stage, "what", health.DescribeRepair(node, r).Text)

@@ -17,7 +17,7 @@ func TestEachStageOfARepairHasALine(t *testing.T) {
 		{message.Reloading, true, `WARN msg="damage found" part=cluster company=2 case=7 stage=reloading what="node 1 found damage`},
 		{message.Replacing, false, `WARN msg="repair continues"`},
 		{message.Unrepaired, false, `ERROR msg="damage cannot be repaired yet"`},
-		{message.Replaced, false, `INFO msg="damage repaired"`},
+		{message.Replaced, false, `WARN msg="damage repaired"`},
 		{message.Disputed, true, `ERROR msg="owners differ, and no majority agrees"`},
 	} {
 		var out strings.Builder
