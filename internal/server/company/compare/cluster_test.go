@@ -435,8 +435,6 @@ func TestDisputeKeepsADeadOwner(t *testing.T) {
 		c.Ready(c.Join(1))
 		time.Sleep(30 * time.Second)
 
-		// Once the third owner is back, the new node may still copy a leader with wrong files. It is then outvoted too.
-		c.ExpectDamage(3)
 		c.Ready(c.Restart(third))
 		c.expectEverywhere(right)
 	})

@@ -51,6 +51,8 @@ type round struct {
 	seconded bool // another voter has the same fingerprint
 	opposed  bool // another voter has a different one
 	alone    bool // no other voter has replied
+
+	awaited []message.NodeID // the voters that have not voted, but may still do so
 }
 
 // begin captures the replica's present state, and runs a round for it in the background.
@@ -183,6 +185,7 @@ func (c *subject) hash(ctx context.Context, x *round, state *owner.CapturedState
 
 // answer is how asking one owner for its vote has ended.
 type answer struct {
+	node    message.NodeID
 	vote    verdict.Vote // its Sum is 0 if the owner has not voted
 	replied bool
 	passed  bool // the owner has no vote at this index, and never will
@@ -198,17 +201,21 @@ func (c *subject) collect(
 	answers := make(chan answer, len(others))
 	for _, o := range others {
 		if !c.host.Go(func() { answers <- c.poll(ctx, r, o, x.index, sum) }) {
-			answers <- answer{}
+			answers <- answer{node: o.Node}
 		}
 	}
 
 	v := verdict.Judge(sum, votes, voters)
 	replied, passed := false, false
+	var awaited []message.NodeID
 	for left := len(others); left > 0 && !v.Final(); left-- {
 		a := <-answers
 		replied = replied || a.replied
 		passed = passed || a.passed
 		if a.vote.Sum == 0 {
+			if !a.passed {
+				awaited = append(awaited, a.node)
+			}
 			continue
 		}
 		votes = append(votes, a.vote)
@@ -223,6 +230,7 @@ func (c *subject) collect(
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x.alone = !replied
+	x.awaited = awaited
 	if passed && !v.Final() && x.cause != atMarker && r.AppliedIndex() > x.index {
 		// The company was not idle after all. The missing vote could be the one that breaks a tie.
 		c.missed, c.urgent = true, true
@@ -232,7 +240,8 @@ func (c *subject) collect(
 }
 
 // poll asks one owner for its vote until it has one, or is not worth waiting for.
-func (c *subject) poll(ctx context.Context, r *owner.Replica, o message.Owner, index, sum uint64) (result answer) {
+func (c *subject) poll(ctx context.Context, r *owner.Replica, o message.Owner, index, sum uint64) answer {
+	result := answer{node: o.Node}
 	for pause := pollPauses.First; ; pause = pollPauses.Next(pause) {
 		a, err := c.ask(ctx, o, index, message.FingerprintRequest{Sum: sum})
 		if err != nil || (a.Status != message.Done && a.Status != message.Stale) {

@@ -30,8 +30,6 @@ type Host interface {
 	service.Host
 	// AskOnce sends a request to a node, which may be this one, and waits for the reply. It never resends.
 	AskOnce(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error)
-	// DeadOrUnknown reports whether a node is believed dead, or has not been heard from since this node started.
-	DeadOrUnknown(message.NodeID) bool
 }
 
 // Repairs keeps the node's cases of damage.
@@ -152,6 +150,8 @@ func (s *Service) answer(m *message.Message, reply service.Reply) {
 		c = s.subjects[m.Company].Load()
 	}
 	switch {
+	case c == nil && s.host.Replica(m.Company) != nil: // the node has just started, and does not know the cluster's format yet
+		reply(m.Answer(message.Done, ""))
 	case c == nil || c.replicaID != q.Replica:
 		reply(m.Answer(message.Stale, fmt.Sprintf("node %s is not comparing replica %d of company %s", s.host.ID(), q.Replica, m.Company)))
 	case q.Mark:
@@ -196,17 +196,21 @@ func (s *Service) Refusal(m *message.Message) *message.Message {
 		id.Name(), verdict.Advice(id, voters)))
 }
 
-// AwaitsOwner reports whether a company in doubt must keep its members, because one of them is down. That owner may break the tie
-// when it returns, whereas a replacement would only copy the leader. A user ends the wait by wiping or removing its node.
+// AwaitsOwner reports whether a company in doubt must keep its members, because one of them has yet to vote. That owner may break
+// the tie, whereas a new one would only copy the leader, and could leave the intact owners without a majority. A user ends the wait
+// by wiping or removing the owner's node.
 func (s *Service) AwaitsOwner(id message.CompanyID) bool {
 	c, _ := s.subject(id)
 	if c == nil || !c.inDoubt.Load() {
 		return false
 	}
 	d := s.host.Directory()
-	others, _ := c.peers()
-	return slices.ContainsFunc(others, func(o message.Owner) bool {
-		n := d.Node(o.Node)
-		return s.host.DeadOrUnknown(o.Node) && n != nil && !n.Leaving && !n.Gone
-	})
+	stays := func(id message.NodeID) bool {
+		n := d.Node(id)
+		return n != nil && !n.Leaving && !n.Gone
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.disputed.Load() || slices.ContainsFunc(c.judged.awaited, stays)
 }
