@@ -22,8 +22,9 @@ func Feature() repl.Feature {
 				Does:    "list the elections, with their causes and votes",
 				More: "Each row is one Raft term. gap_ms is how long the company had no leader before that term began; <= marks " +
 					"an upper bound. The cause is start, timeout (the old leader fell silent), transfer (by `lead`), " +
-					"rebalance, slow_disk (the leader's disk alone was slow), shutdown or resumed (a silent leader continued " +
-					"its term). Timeouts, failed elections and current outages are explained below the table. Each node stores " +
+					"rebalance, slow_disk (the leader's disk alone was slow), unfit (its replica was damaged or stuck), " +
+					"shutdown or resumed (a silent leader continued its term). " +
+					"Timeouts, failed elections and current outages are explained below the table. Each node stores " +
 					"the elections that it saw, and the list combines the nodes that answer.",
 				Examples: []string{"leaders", "leaders 1"},
 			},

@@ -121,9 +121,10 @@ func (c *Company) loadFreeze(r *reader, version uint64) {
 }
 
 // VersionError is the error of Load for a snapshot that may be intact, but has an encoding that this program does not know.
-type VersionError struct{ error }
+type VersionError struct{ Err error }
 
-func (e VersionError) Unwrap() error { return e.error }
+func (e VersionError) Error() string { return e.Err.Error() }
+func (e VersionError) Unwrap() error { return e.Err }
 
 // loadHead reads the start of a snapshot, up to the leader, and returns the snapshot's version.
 func (c *Company) loadHead(r *reader) (version uint64) {

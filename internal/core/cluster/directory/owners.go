@@ -123,7 +123,7 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	if from != nil && from.Joining {
 		return refuse(message.Busy, "replica %d is joining company %s and may already be a voter; remove it before adding a replacement", from.Replica, c.ID) // DIRECTORY9
 	}
-	renews := from != nil && from.Node == m.Node && rulesFor(d).renewal
+	renews := from != nil && from.Node == m.Node && CanRenew(d)
 	switch n := d.Node(m.Node); {
 	case n == nil:
 		return noNode(d, m.Node)
@@ -143,6 +143,9 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	ring.SetCapacities(d)
 	return company.Result{Value: o.Replica}
 }
+
+// CanRenew reports whether a MOVE may replace a replica with a new one on the same node.
+func CanRenew(d *message.Directory) bool { return rulesFor(d).renewal }
 
 // markLeaving starts the removal of a replica without a replacement, or cancels a join. The replica stays listed until Raft has
 // removed it (DIRECTORY9), because it may have become a voter in the meantime.

@@ -53,6 +53,8 @@ type seqMachine struct {
 
 func (*seqMachine) RetryWindows() (replies, keys uint64) { return 0, 0 }
 
+func (*seqMachine) Scrub(*company.ScrubPosition, int) bool { return true }
+
 func (n *seqMachine) ApplyTo(a *company.Applied, index uint64, b *message.Batch) {
 	n.index = index
 	results := make([]company.Result, len(b.Messages))

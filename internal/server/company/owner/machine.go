@@ -33,6 +33,8 @@ type Machine interface {
 	Load(r io.Reader) (install func(), err error)
 	Index() uint64 // of the last applied entry
 	Bytes() uint64 // the approximate size of a snapshot
+	// Scrub checks a part of the state for damage, as Replica.Scrub describes. It may run concurrently with Read.
+	Scrub(at *company.ScrubPosition, bytes int) (done bool)
 	// RetryWindows returns for how many milliseconds the state has retained replies and idempotency keys.
 	RetryWindows() (replies, keys uint64)
 }

@@ -12,6 +12,7 @@ import (
 	"dmalloc/internal/server/company/owner/catchup"
 	"dmalloc/internal/server/company/owner/tanlog"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
 )
 
 // A withdrawn replica is reloaded from its own files, while the node's other replicas go on:
@@ -52,7 +53,7 @@ func (r *Replica) Suspend(ctx context.Context) error {
 	return nil
 }
 
-// CheckFiles verifies the files of a suspended replica. It returns a *tanlog.DamageError if they are corrupt.
+// CheckFiles verifies the files of a suspended replica. The error's code is Corrupt if they are damaged.
 func (r *Replica) CheckFiles() error {
 	h := r.host
 	if h.cfg.Files != nil { // only the OS file system can be checked
@@ -61,9 +62,41 @@ func (r *Replica) CheckFiles() error {
 
 	progress := func(bytes uint64) { h.meter.Advance(catchup.Checking, r.ID, bytes) }
 	id := tanlog.ReplicaID{Shard: r.shard(), Replica: r.Replica}
-	err := tanlog.CheckReplica(filepath.Join(h.cfg.Dir, raftDir), id, progress)
+	snapshot, err := r.readLogEnds()
+	if err != nil {
+		err = message.Errorf(message.Corrupt, "the Raft log of company %s cannot be read: %v", r.ID, err)
+	} else {
+		err = tanlog.CheckReplica(filepath.Join(h.cfg.Dir, raftDir), id, snapshot, progress)
+	}
 	r.filesDamaged.Store(err != nil)
 	return err
+}
+
+// readLogEnds reads the records of the replica's latest snapshot, Raft state and entry, and returns the index of that snapshot.
+// The files alone do not show that such a record has been cut off, but the open log knows where it was.
+func (r *Replica) readLogEnds() (snapshot uint64, err error) {
+	defer func() { // tan panics at some kinds of damage
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%v", cause)
+		}
+	}()
+
+	log := r.host.log
+	s, err := log.GetSnapshot(r.shard(), r.Replica)
+	if err != nil {
+		return 0, err
+	}
+	saved, err := log.ReadRaftState(r.shard(), r.Replica, s.Index)
+	if err != nil || saved.EntryCount == 0 {
+		return s.Index, err
+	}
+
+	last := saved.FirstIndex + saved.EntryCount - 1
+	entries, _, err := log.IterateEntries(nil, 0, r.shard(), r.Replica, last, last+1, 0)
+	if err == nil && len(entries) == 0 {
+		err = fmt.Errorf("entry %d is missing", last)
+	}
+	return s.Index, err
 }
 
 // succeed prepares a new replica to take the place of a suspended one.

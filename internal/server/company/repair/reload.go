@@ -26,14 +26,15 @@ func (s *Service) reload(ctx context.Context, r *owner.Replica) (withdrawn *owne
 		return r, err
 	}
 
+	s.setUnconfirmed(r.ID, true) // before the start, because a comparison follows at once
 	if err := s.cfg.Restart(r); err != nil {
+		s.setUnconfirmed(r.ID, false) // r was not reloaded, so it has not been outvoted again
 		return r, err
 	}
 	next := s.host.Replica(r.ID)
 	if next == nil || next == r || next.Replica != r.Replica {
 		return r, errDeleted
 	}
-	s.setUnconfirmed(r.ID, true)
 
 	for {
 		switch w := next.Withdrawal(); {

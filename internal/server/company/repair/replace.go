@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
@@ -77,6 +78,8 @@ func (s *Service) requestReplacement(ctx context.Context, r *owner.Replica) erro
 	move := message.Move{Company: r.ID, From: r.Replica, Node: s.host.ID(), Epoch: d.Epoch}
 	if c.Owner(r.Replica).Joining { // a join can only be canceled, and the planner then begins another
 		move.Node = message.NoNode
+	} else if !directory.CanRenew(d) {
+		return errors.New("the cluster has not been upgraded yet")
 	}
 	if err := s.host.Heap().Change(ctx, message.MOVE, move); err != nil {
 		return err

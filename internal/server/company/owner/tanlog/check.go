@@ -71,7 +71,8 @@ func CheckWithProgress(dir string, progress func(bytes uint64), leaving ...Repli
 }
 
 // CheckReplica is like CheckWithProgress for the files of one replica, which must not be running. Other replicas may be.
-func CheckReplica(dir string, id ReplicaID, progress func(bytes uint64)) error {
+// snapshot is the index of the snapshot that its log starts from, or 0. There was no crash, so a torn tail is damage too.
+func CheckReplica(dir string, id ReplicaID, snapshot uint64, progress func(bytes uint64)) error {
 	c := &checker{replicas: map[replicaKey]*replica{}, progress: progress}
 	pair := fmt.Sprintf("%d-%d", id.Shard, id.Replica)
 	logs := filepath.Join("tandb", Dir(id.Shard, id.Replica))
@@ -92,9 +93,14 @@ func CheckReplica(dir string, id ReplicaID, progress func(bytes uint64)) error {
 			}
 		}
 	}
-	if r := c.order; len(r) == 0 || !c.replicas[r[0]].hasLog {
-		return damagef(filepath.Join(dir, "*", "*", logs), 0, "the log is missing")
+
+	if len(c.order) == 0 || !c.replicas[c.order[0]].hasRecords {
+		return damagef(filepath.Join(dir, "*", "*", logs), 0, "the log is missing or empty")
 	}
+	if torn := c.report.Torn; len(torn) > 0 {
+		return damagef(torn[0].File, torn[0].End, "%s", torn[0].Why)
+	}
+	c.replicas[c.order[0]].neededSnapshot = snapshot
 	return c.checkReplicas()
 }
 
