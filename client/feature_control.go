@@ -21,6 +21,7 @@ type (
 	FaultRequest   = message.FaultRequest
 	Flip           = message.Flip
 	LauncherEvent  = message.LauncherEvent
+	MemoryFlip     = message.MemoryFlip
 	Removal        = message.Removal
 	ReturnRequest  = message.ReturnRequest
 )

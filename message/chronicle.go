@@ -19,6 +19,8 @@ const (
 	FaultBegan    LauncherEventKind = "fault"  // a fault was injected; Text describes it
 	FaultEnded    LauncherEventKind = "heal"   // a fault was healed or has expired; Text describes it
 	Announced     LauncherEventKind = "drill"  // a drill reported what it is doing; Text is the report
+
+	NodeCorrupted LauncherEventKind = "corrupt" // a bit was flipped in the node's memory; Text says where
 )
 
 // LauncherEvent is one event in the launcher's event log.

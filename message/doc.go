@@ -617,7 +617,8 @@
 //	                                               DIE: size 1 also kills the node's mapd, 2 is a power failure, 3 both;
 //	                                               size 2 with value 1024 applies to all nodes, and restarts them.
 //	                                               PAUSE: size 1 also pauses the node's mapd
-//	54  FAULT, 55 HEAL, 56 FAULTS, 57 CORRUPT      inject, heal and list lasting faults; flip bits in a dead node's files.
+//	54  FAULT, 55 HEAL, 56 FAULTS, 57 CORRUPT      inject, heal and list lasting faults; flip a bit in a running node's
+//	                                               memory, or bits in a dead node's files (the reply is Damage, JSON).
 //	                                               FAULTS with size 1 returns the state of all processes
 //	71  NODEADD, 72 NODEREMOVE                     add a node; drain and remove a node. NODEREMOVE replies with its progress
 //	                                               (Removal, JSON). Size 1 polls a removal that has begun, and also

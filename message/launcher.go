@@ -1,5 +1,7 @@
 package message
 
+import "fmt"
+
 // Orders are the requests that only the launcher can execute, because it controls the nodes' processes.
 //
 //	DIE REVIVE PAUSE RESUME            control the process of node Value
@@ -66,13 +68,31 @@ type CorruptRequest struct {
 	Seed uint64 `json:"seed,omitempty"` // 0 lets the launcher choose one
 }
 
-// Damage describes the corruption that CORRUPT injected into a node's files.
+// Damage describes the corruption that CORRUPT injected into a node.
 type Damage struct {
-	Seed  uint64 `json:"seed"` // the same seed flips the same bits in identical files
-	Flips []Flip `json:"flips"`
+	Seed   uint64      `json:"seed"`             // the same seed flips the same bits in identical data
+	Flips  []Flip      `json:"flips"`            // in the files of a dead node; empty for a running one
+	Memory *MemoryFlip `json:"memory,omitempty"` // in the memory of a running node
 }
 
-// Flip is one flipped bit.
+// MemoryFlip is one flipped bit in the memory of a replica.
+type MemoryFlip struct {
+	Company CompanyID `json:"company"`
+	Leader  bool      `json:"leader"`            // the replica leads the company, and so serves its reads
+	What    string    `json:"what"`              // the kind of data, as in "the bytes of an allocation"
+	Address Addr      `json:"address,omitempty"` // of that data, if it has one
+}
+
+// Describe says in words what was done to a node.
+func (f MemoryFlip) Describe(node NodeID) string {
+	what := f.What
+	if f.Address != 0 {
+		what += ", at " + f.Address.String()
+	}
+	return fmt.Sprintf("flipped a bit in node %s's replica of %s (%s)", node, f.Company.Name(), what)
+}
+
+// Flip is one flipped bit in a file.
 type Flip struct {
 	File   string `json:"file"` // relative to the node's directory
 	Offset int64  `json:"offset"`

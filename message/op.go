@@ -80,7 +80,7 @@ const (
 	FAULT   // launcher: inject the fault described in Data; the reply's Data has its ID
 	HEAL    // launcher: end the faults that Data selects, or all faults; the reply's Data lists them
 	FAULTS  // launcher: list the active faults
-	CORRUPT // launcher: flip bits in the data directory of node Value, which must be down
+	CORRUPT // launcher: flip a bit in the memory of node Value, or bits in its files if it is down
 
 	GOROUTINES // return this node's goroutine stacks, as at most MaxData bytes of text
 	METRICS    // return the content of /metrics, as at most MaxData bytes of text

@@ -38,7 +38,8 @@ type Launcher interface {
 	// Heal ends the faults that words selects by number or kind, or all if words is empty.
 	Heal(ctx context.Context, words string) (ended []health.Fault, err error)
 	Faults(ctx context.Context) ([]health.Fault, error)
-	// Corrupt flips bits in the data files of a node that is down. If seed is 0, the launcher chooses one.
+	// Corrupt flips a bit in the memory of a running node, or bits in the data files of a node that is down. If seed is 0, the
+	// launcher chooses one.
 	Corrupt(ctx context.Context, id message.NodeID, seed uint64) (message.Damage, error)
 }
 

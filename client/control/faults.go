@@ -53,7 +53,8 @@ func (c *Client) Monkey(ctx context.Context, q message.MonkeyRequest) (state mes
 	return state, err
 }
 
-// Corrupt flips bits in the data files of a node that is down. If seed is 0, the launcher chooses a random one.
+// Corrupt flips a bit in the memory of a running node, which finds and repairs the damage by itself. If the node is down, it flips
+// bits in its data files instead. If seed is 0, the launcher chooses a random one.
 func (c *Client) Corrupt(ctx context.Context, id message.NodeID, seed uint64) (d message.Damage, err error) {
 	m := message.New(message.CORRUPT)
 	m.Value = uint64(id)

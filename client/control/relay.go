@@ -225,7 +225,7 @@ func describe(m *message.Message) string {
 	case message.MONKEY:
 		return "start, stop or show the monkey"
 	case message.CORRUPT:
-		return "corrupt the files of node " + n
+		return "corrupt node " + n
 	}
 	return "report the state of node processes" // STATUS, or FAULTS with AllProcesses
 }

@@ -166,14 +166,32 @@ func (l *launcherLink) applyInput(n *node.Node, pipe *launcher.Pipe) error {
 		if err != nil {
 			return err
 		}
-		if line.Answer != nil && pipe != nil { // the reply to a forwarded request; every other line is a peer list
+		if line.Answer != nil && pipe != nil { // the reply to a forwarded request
 			pipe.DeliverReply(*line.Answer)
 			continue
 		}
+		if line.Flip != nil {
+			l.flip(n, *line.Flip)
+			continue
+		}
+
+		// Every other line is a peer list.
 		n.SetPeers(line.Peers.Peers, line.Down)
 		n.SetFaults(injected(line.Peers))
 		l.acknowledgeFaults(line.Peers)
 	}
+}
+
+// flip makes n flip a bit in its memory, and reports the outcome.
+func (l *launcherLink) flip(n *node.Node, order launcher.FlipOrder) {
+	report := launcher.Event{Event: launcher.Flipped, FlipNumber: order.Number}
+	if flip, err := n.FlipBit(order.Seed); err != nil {
+		report.Code = message.CodeOf(err).String()
+		report.Message = err.Error()
+	} else {
+		report.Flip = &flip
+	}
+	l.send(report)
 }
 
 // injected returns the injected faults that a peer list carries for this node.

@@ -135,7 +135,7 @@ func TestFaultsFromElsewhere(t *testing.T) {
 	if status, b := l.http(0, "POST", "/v1/faults", `{"fault":"slow 0 7 5ms"}`); status != 404 || !strings.Contains(b, "no_such_node") {
 		t.Errorf("%d %s", status, b)
 	}
-	if status, b := l.http(0, "POST", "/v1/nodes/1/corrupt", ""); status != 409 {
+	if status, b := l.http(0, "POST", "/v1/nodes/1/corrupt", ""); status != 200 || !strings.Contains(b, `"flips":[],"memory":{"company":`) {
 		t.Errorf("%d %s", status, b)
 	}
 	l.must("kill 1")

@@ -12,7 +12,7 @@ const (
 	opOpenRoot = "home"    // lock Dir, which must not hold another cluster's files, or create a temporary directory; returns Dir
 	opStart    = "start"   // start a node in Dir with the configuration Line; returns Pid
 	opSend     = "send"    // send a node the peer list Line, replacing any that is still queued
-	opAnswer   = "answer"  // send a node a Line that is never replaced: the reply to a request, or a power failure
+	opAnswer   = "answer"  // send a node a Line that is never replaced: the reply to a request, a power failure or a flip
 	opSignal   = "signal"  // send a node Signal: KILL, STOP or CONT
 	opCorrupt  = "corrupt" // flip bits in the files in Dir, chosen by Seed; returns Flips
 	opAside    = "aside"   // move a node's Dir aside; returns the new name, or "" if Dir does not exist
@@ -74,8 +74,8 @@ type agentReport struct {
 	Code     string   `json:"code,omitempty"` // the name of a message.Code if the request failed; Text is the error
 }
 
-// agentProtocolVersion must change whenever the meaning of requests or reports does.
-const agentProtocolVersion = 5
+// agentProtocolVersion must change whenever the meaning of requests or reports does, or of the lines that they carry.
+const agentProtocolVersion = 6
 
 // err returns the error that a reply carries, or nil if the request succeeded.
 func (r *agentReport) err() error {

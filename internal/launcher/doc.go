@@ -10,8 +10,8 @@
 //
 // All of these exchange JSON lines over pipes. agent_protocol.go defines the lines between the launcher and a host agent, and
 // proto.go those that a node reads and writes. A node first receives its configuration. After each change it receives the
-// addresses of all nodes and the faults that affect it. It emits the events listening, ready, faulted, failed and ordered (a
-// forwarded client request).
+// addresses of all nodes and the faults that affect it. It emits the events listening, ready, faulted, flipped, failed and
+// ordered (a forwarded client request).
 //
 // Clients reach the launcher in two ways:
 //
@@ -62,7 +62,7 @@
 //	LAUNCHER8  When a command that injects or heals a fault returns, the change is in effect: every running node has
 //	    acknowledged it or has had two seconds to do so, and every thread of a paused process has stopped. A node that starts or
 //	    resumes later learns of the change before it does anything else.
-//	LAUNCHER9  Injected faults do not damage the files of a persistent cluster, unless it was started with Config.Drills.
+//	LAUNCHER9  Injected faults do not damage the data of a persistent cluster, unless it was started with Config.Drills.
 //	CLUSTER10 A new node is admitted only once, even if messages are lost: its key is saved before the directory is asked.
 //	CLUSTER11 A node's removal continues even if the caller stops waiting or a process dies. The completed removal is saved
 //	    before the node's process is stopped and its files are deleted, so no later start brings the node back.
@@ -83,7 +83,7 @@
 //
 // Network faults affect only links between nodes, never the traffic from the launcher or from shells. With a topology, a fault
 // applies to links of that topology, and so also to all traffic that is relayed over them, as on a real network. File corruption
-// is injected by the host agent (corrupt.go).
+// is injected by the host agent (corrupt.go). A running node flips a bit in its own memory when the launcher tells it to (flip.go).
 //
 // # Membership
 //

@@ -3,7 +3,6 @@ package launcher
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -301,38 +300,4 @@ func (l *Launcher) expire() {
 			l.cfg.Notice(fmt.Sprintf("fault %d has ended: %s", f.ID, f))
 		}
 	}
-}
-
-// Corrupt flips bits in the data files of a dead node. The same seed flips the same bits in the same files. If seed is 0, a
-// random one is chosen.
-func (l *Launcher) Corrupt(ctx context.Context, id message.NodeID, seed uint64) (message.Damage, error) {
-	if err := l.checkDamageAllowed("corrupting files"); err != nil {
-		return message.Damage{}, err
-	}
-
-	l.mu.Lock()
-	m, err := l.member(id)
-	if err == nil && (m.state != Dead || m.killing) {
-		err = message.Errorf(message.AlreadyAlive, "node %s is %s and has its files open; run `kill %s` first", id, m.state, id)
-	}
-	l.mu.Unlock()
-	if err != nil {
-		return message.Damage{}, err
-	}
-
-	l.agentStartMu.Lock()
-	a, err := l.ensureAgent(ctx, m.host)
-	l.agentStartMu.Unlock()
-	if err != nil {
-		return message.Damage{}, err
-	}
-
-	if seed == 0 {
-		seed = 1 + rand.Uint64N(1<<32) // short enough to retype
-	}
-	r, err := a.call(ctx, agentRequest{Do: opCorrupt, Node: id, Dir: m.dir, Seed: seed})
-	if err != nil {
-		return message.Damage{}, fmt.Errorf("corrupt the files of node %s: %w", id, err)
-	}
-	return message.Damage{Seed: seed, Flips: r.Flips}, nil
 }

@@ -165,11 +165,13 @@ func TestDamagingFaultsNeedDrills(t *testing.T) {
 		}
 		_, full := l.Fault(ctx, "disk full 0", 0)
 		_, corrupt := l.Corrupt(ctx, 1, 7)
+		_, flip := l.Corrupt(ctx, 0, 7)
 		if !drills {
+			wantError(t, flip, message.Unsupported, "--drills", data)
 			wantError(t, full, message.Unsupported, "--drills", data)
 			wantError(t, corrupt, message.Unsupported, "--drills", data)
-		} else if full != nil || corrupt != nil {
-			t.Errorf("with leave: %v, %v", full, corrupt)
+		} else if full != nil || corrupt != nil || flip != nil {
+			t.Errorf("with leave: %v, %v, %v", full, corrupt, flip)
 		}
 		for _, words := range []string{"partition 0|1", "slow 0 1 5ms", "drop 0 1 5%", "disk slow 0 5ms", "clock 0 +1s"} {
 			injectFault(t, l, words, 0)
@@ -185,9 +187,7 @@ func TestCorrupt(t *testing.T) {
 	l := start(t, Config{Nodes: 2})
 	ctx := testContext(t)
 	dir := filepath.Join(tempClusterDirs(t, tmp)[0], "node-1")
-	_, err := l.Corrupt(ctx, 1, 7)
-	wantError(t, err, message.AlreadyAlive, "`kill 1` first")
-	_, err = l.Corrupt(ctx, 2, 7)
+	_, err := l.Corrupt(ctx, 2, 7)
 	wantError(t, err, message.NoSuchNode)
 	if err := l.Kill(ctx, 1); err != nil {
 		t.Fatal(err)
@@ -260,8 +260,9 @@ func TestFaultsThroughControl(t *testing.T) {
 	if err != nil || d.Seed != 7 || len(d.Flips) == 0 {
 		t.Errorf("%+v, %v", d, err)
 	}
-	_, err = c.Corrupt(ctx, 0, 7)
-	wantError(t, err, message.AlreadyAlive)
+	if d, err := c.Corrupt(ctx, 0, 7); err != nil || d.Memory == nil {
+		t.Errorf("a running node: %+v, %v", d, err)
+	}
 	for _, op := range []message.Op{message.FAULT, message.HEAL, message.CORRUPT} {
 		m := message.New(op)
 		m.Data = []byte(`{"fault":7}`)

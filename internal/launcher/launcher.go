@@ -32,6 +32,8 @@ type Launcher struct {
 	faults        faults.Set                  // the active faults
 	leaving       map[message.NodeID]*removal // the nodes that are being removed
 	faultVersion  uint64                      // incremented with each change of faults
+	flips         map[uint64]*Event           // the orders to flip a bit that a caller awaits, by number; nil until the report arrives
+	lastFlip      uint64                      // the number of the latest such order
 	nodes         []*member                   // sorted by ID; the IDs may have gaps
 	agents        map[string]*agentConn       // by host
 	roots         map[string]string           // by host: the parent of its node directories
@@ -80,6 +82,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 		stored:        map[string][]message.NodeID{},
 		hostAddresses: map[string]string{},
 		leaving:       map[message.NodeID]*removal{},
+		flips:         map[uint64]*Event{},
 		changed:       make(chan struct{}),
 	}
 	l.stopping, l.stop = context.WithCancel(context.Background())

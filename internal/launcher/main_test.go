@@ -91,6 +91,10 @@ func fakeNode() error {
 			}
 			continue
 		}
+		if told.Flip != nil {
+			tell(fakeFlip(*told.Flip))
+			continue
+		}
 		if err := os.WriteFile("config.json", first, 0o600); err != nil {
 			return err
 		}
@@ -108,6 +112,20 @@ func fakeNode() error {
 			tell(Event{Event: Ready})
 		}
 	}
+}
+
+// fakeFlip reports a flip whose address is the order's seed.
+func fakeFlip(order FlipOrder) Event {
+	report := Event{Event: Flipped, FlipNumber: order.Number}
+	switch {
+	case fileExists("crash"):
+		os.Exit(7)
+	case fileExists("empty"):
+		report.Code, report.Message = message.InvalidArgument.String(), "the node stores no data"
+	default:
+		report.Flip = &message.MemoryFlip{Company: 1, What: "some bytes", Address: message.Addr(order.Seed)}
+	}
+	return report
 }
 
 // publish replaces a file atomically. It does not sync, because on a busy disk that takes longer than a node has before it is killed.

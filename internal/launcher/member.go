@@ -329,6 +329,8 @@ func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
 		m.advanced = time.Now()
 	case Faulted: // it has applied a change of the faults
 		m.faultVersion = e.FaultVersion
+	case Flipped:
+		l.handleFlipped(m, &e)
 	case Failed:
 		m.failure = e.Err()
 		l.killLater(a, m) // make sure that it exits, because callers wait for that

@@ -52,6 +52,7 @@ const (
 	Ready     = "ready"     // the node has caught up with its companies
 	Advanced  = "advanced"  // a long-running task, such as loading a snapshot, has made progress: Message
 	Faulted   = "faulted"   // the node has applied version FaultVersion of the faults
+	Flipped   = "flipped"   // the node has executed order FlipNumber: Flip, or else Code and Message
 	Failed    = "failed"    // the node cannot continue and will exit: Code and Message
 	Forwarded = "ordered"   // the node forwards the client request in Order
 )
@@ -65,9 +66,12 @@ type Event struct {
 	Code         string       `json:"code,omitempty"` // the name of a message.Code
 	Message      string       `json:"message,omitempty"`
 	Order        *PipeMessage `json:"order,omitempty"`
+
+	FlipNumber uint64              `json:"flip_number,omitempty"`
+	Flip       *message.MemoryFlip `json:"flip,omitempty"`
 }
 
-// Err returns the error of a Failed event.
+// Err returns the error of a Failed event, or of a Flipped event without a Flip.
 func (e *Event) Err() error {
 	code, ok := message.ParseCode(e.Code)
 	if !ok || code == message.Done { // a failure must not look like a success
@@ -76,11 +80,19 @@ func (e *Event) Err() error {
 	return &message.Error{Code: code, Text: e.Message}
 }
 
-// NodeInput is any line after the first on a node's standard input: a peer list, the reply to a forwarded request, or a power failure.
+// NodeInput is any line after the first on a node's standard input: a peer list, the reply to a forwarded request, a power
+// failure, or an order to flip a bit.
 type NodeInput struct {
 	Peers
 	Answer     *PipeMessage `json:"answer,omitempty"`
 	PowerFails bool         `json:"power_fails,omitempty"` // the node drops what it has not synced, and kills itself
+	Flip       *FlipOrder   `json:"flip,omitempty"`
+}
+
+// FlipOrder tells a node to flip a bit in its memory. The node replies with a Flipped event.
+type FlipOrder struct {
+	Number uint64 `json:"number"` // matches the reply to the order
+	Seed   uint64 `json:"seed"`
 }
 
 // Peers holds the current addresses of all nodes, and the injected faults that affect the receiver. Each line replaces all

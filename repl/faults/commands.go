@@ -87,8 +87,8 @@ func faultVerbs() []repl.Verb {
 			Run:         corrupt,
 			Effects:     []repl.Effect{repl.NoChange},
 			Long:        true,
-			Does:        "flip bits in the files of a dead node",
-			More:        "The command lists the bits that it flipped. The node then refuses to start and reports the damage; run `revive ID --wipe` to rebuild it. The same seed flips the same bits in the same files. An interactive shell asks for confirmation. " + onlyWithDrills,
+			Does:        "flip a bit in a node's memory, or bits in a dead node's files",
+			More:        "A running node flips one bit of its stored data, if possible in a company that it leads. It finds the damage when it next uses that data, or in its next periodic check, and repairs it; `status` then reports both. A dead node gets bits flipped in its files, for which an interactive shell asks for confirmation. That node then refuses to start and reports the damage; run `revive ID --wipe` to rebuild it. The same seed flips the same bits in the same data. " + onlyWithDrills,
 			Examples:    []string{"corrupt 2", "corrupt 2 --seed 7"},
 		},
 		{
@@ -231,24 +231,24 @@ func faultTable(name string, all []client.Fault) repl.Result {
 	return r
 }
 
-// checkDown fails if the node is known to be running, so that the user is not asked to confirm a command that the launcher
-// would refuse. If nobody would be asked, it leaves the check to the launcher.
-func checkDown(s *repl.Shell, c *repl.Call, id message.NodeID) error {
+// confirmCorruption asks before a node's files are corrupted, because only a wipe ends that. A running node repairs itself, so
+// it needs no more consent than a kill.
+func confirmCorruption(s *repl.Shell, c *repl.Call, id message.NodeID) error {
 	if !s.Asks(c) {
 		return nil
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	nodes, _ := heap(s).Nodes(ctx) // after an error, the check is left to the launcher too
+	nodes, _ := heap(s).Nodes(ctx) // after an error, the node may be dead
 	for _, n := range nodes {
 		if n.ID == id && n.State != "dead" && n.State != "unknown" {
-			return message.Errorf(message.AlreadyAlive, "node %s is %s and has its files open; run `kill %s` first", id, n.State, id)
+			return s.ConfirmAbbreviation(c)
 		}
 	}
-	return nil
+	return s.Confirm(c, "This will corrupt the files of node "+id.String()+".")
 }
 
-// corrupt has the launcher flip bits in the files of a dead node.
+// corrupt has the launcher flip a bit in the memory of a running node, or bits in the files of a dead one.
 func corrupt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	id, err := repl.ParseNode(c.Args[0].Text)
 	if err != nil {
@@ -263,12 +263,9 @@ func corrupt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	if s.Options.Control == nil {
-		return repl.Result{}, repl.NoLauncher("corrupt the files of")
+		return repl.Result{}, repl.NoLauncher("corrupt")
 	}
-	if err := checkDown(s, c, id); err != nil {
-		return repl.Result{}, err
-	}
-	if err := s.Confirm(c, "This will corrupt the files of node "+id.String()+"."); err != nil {
+	if err := confirmCorruption(s, c, id); err != nil {
 		return repl.Result{}, err
 	}
 
@@ -277,6 +274,9 @@ func corrupt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	d, err := s.Options.Control.Corrupt(ctx, id, seed)
 	if err != nil {
 		return repl.Result{}, err
+	}
+	if d.Memory != nil {
+		return memoryFlipResult(id, d), nil
 	}
 
 	r := repl.Result{
@@ -289,6 +289,25 @@ func corrupt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Rows = append(r.Rows, []string{f.File, format.Plain(f.Offset), format.Plain(f.Bit)})
 	}
 	return r, nil
+}
+
+// memoryFlipResult says which bit a running node has flipped, and how to watch the repair.
+func memoryFlipResult(id message.NodeID, d message.Damage) repl.Result {
+	flip := d.Memory
+	next := "the node will find the damage in its next periodic check, or earlier if it uses that data"
+	if flip.Leader && flip.Company != 0 { // not the directory, which users do not read at will
+		next = "the node leads that company, so read the data to make it find the damage, or wait for its next periodic check"
+	}
+	address := ""
+	if flip.Address != 0 {
+		address = flip.Address.String()
+	}
+	return repl.Result{
+		Fields:  []repl.Field{{"node", id}, {"seed", d.Seed}, {"flips", format.NonNil(d.Flips)}, {"memory", flip}},
+		Columns: []string{"node", "seed", "company", "what", "address"},
+		Rows:    [][]string{{id.String(), format.Plain(d.Seed), flip.Company.String(), flip.What, address}},
+		Text:    fmt.Sprintf("%s, with seed %d\n%s\nrun `status` afterwards to see the repair\n", flip.Describe(id), d.Seed, next),
+	}
 }
 
 // diskKinds are the kinds of disk faults.

@@ -192,7 +192,7 @@ func describeLauncherEvent(h message.LauncherEvent, node message.NodeID) (kind, 
 		return "member", name + " is leaving", ""
 	case message.NodeLeft:
 		return "member", name + " left", ""
-	case message.FaultBegan:
+	case message.FaultBegan, message.NodeCorrupted:
 		return "fault", h.Text, ""
 	case message.FaultEnded:
 		return "fault", "healed: " + h.Text, ""

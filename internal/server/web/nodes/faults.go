@@ -22,9 +22,10 @@ type healedList struct {
 
 // corruptResult lists the bits that were flipped.
 type corruptResult struct {
-	Node  message.NodeID `json:"node"`
-	Seed  uint64         `json:"seed"`
-	Flips []client.Flip  `json:"flips"`
+	Node   message.NodeID     `json:"node"`
+	Seed   uint64             `json:"seed"`
+	Flips  []client.Flip      `json:"flips"`            // in the files of a node that is down
+	Memory *client.MemoryFlip `json:"memory,omitempty"` // in a running node
 }
 
 // In the routes and handlers below, Config().Control is the launcher, which injects the faults. The decoder requireLauncher
@@ -38,7 +39,7 @@ func faultRoutes() []web.Route {
 			Method:      "POST",
 			Path:        "/v1/nodes/{id}/corrupt",
 			Name:        "corrupt",
-			About:       "flip bits in the files of a node that is down",
+			About:       "flip a bit in the memory of a running node, or bits in the files of a node that is down",
 			Scope:       web.ScopeFull,
 			Role:        message.Admin,
 			Unkeyed:     launcherState,
@@ -47,11 +48,11 @@ func faultRoutes() []web.Route {
 				{
 					Name:  "seed",
 					Kind:  input.Word,
-					About: "the random seed; the same seed flips the same bits in the same files (default: random)",
+					About: "the random seed; the same seed flips the same bits in the same data (default: random)",
 				},
 			},
 			Status:  http.StatusOK,
-			Codes:   nodeCodes,
+			Codes:   append([]message.Code{message.Unavailable}, nodeCodes...),
 			Handler: web.Handle(decodeCorrupt, corrupt),
 		},
 		{
@@ -179,5 +180,5 @@ func decodeCorrupt(d *web.Decoder) corruptRequest {
 
 func corrupt(ctx context.Context, c *web.Call, _ Heap, in corruptRequest) (corruptResult, error) {
 	x, err := c.Config().Control.Corrupt(ctx, in.node, in.seed)
-	return corruptResult{in.node, x.Seed, web.NonNil(x.Flips)}, err
+	return corruptResult{in.node, x.Seed, web.NonNil(x.Flips), x.Memory}, err
 }
