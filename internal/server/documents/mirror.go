@@ -33,6 +33,7 @@ type mirrorKey struct {
 	table, options string
 	slots          string
 	company        message.CompanyID
+	replica        *owner.Replica // a repair starts another one
 }
 
 // mirrorTask is the goroutine of one mirror.
@@ -72,6 +73,7 @@ func (s *mirrorManager) reconcile() {
 				options: string(t.Pager.Options),
 				slots:   fmt.Sprint(t.SlotsOf(r.ID)),
 				company: r.ID,
+				replica: r,
 			}
 			wanted[key] = true
 			if s.tasks[key] == nil {
