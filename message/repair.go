@@ -19,7 +19,7 @@ type Finder string
 const (
 	FoundByRead       Finder = "read"       // a request or a task of the node read the state
 	FoundByWrite      Finder = "write"      // a log entry was applied
-	FoundBySnapshot   Finder = "snapshot"   // a Raft snapshot or a snapshot of the heap was written
+	FoundBySnapshot   Finder = "snapshot"   // a Raft snapshot or a snapshot of the heap was written or loaded
 	FoundByScrub      Finder = "scrub"      // the periodic check of all checksums
 	FoundByComparison Finder = "comparison" // the replica differed from other owners
 )

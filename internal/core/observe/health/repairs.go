@@ -61,7 +61,7 @@ func (r Repair) DoneMS() int64 { return r.FoundMS + r.TookMS }
 var finders = map[message.Finder]string{
 	message.FoundByRead:       "during a read",
 	message.FoundByWrite:      "during a write",
-	message.FoundBySnapshot:   "while writing a snapshot",
+	message.FoundBySnapshot:   "while writing or loading a snapshot",
 	message.FoundByScrub:      "during a periodic check",
 	message.FoundByComparison: "by comparing it with the other owners",
 }
