@@ -23,6 +23,7 @@ const (
 	monkeyRound    = 40                     // length of one plan, in mean intervals between faults
 	minMonkeyFault = 500 * time.Millisecond // minimum duration of a fault
 	maxMonkeyFault = 10 * time.Second       // maximum duration of a fault
+	monkeyFlipTime = 4 * time.Second        // the duration of a flip in memory, before it is halved like all others
 )
 
 // monkeyDefaults returns the faults that the monkey injects unless the user chooses others.
@@ -31,7 +32,7 @@ func monkeyDefaults() []drill.Kind {
 }
 
 // monkeyKinds returns the faults that are safe to inject while the cluster is in use.
-func monkeyKinds() []drill.Kind { return append(monkeyDefaults(), drill.DiskSlow) }
+func monkeyKinds() []drill.Kind { return append(monkeyDefaults(), drill.DiskSlow, drill.Memory) }
 
 // planMonkeyFaults plans one round of the monkey's faults, for the cluster that the report r describes. The same seed and round give
 // the same faults. They last half as long as in a drill, because the cluster is in use.
@@ -108,7 +109,7 @@ func parseMonkeyKinds(list string) ([]drill.Kind, error) {
 	return kinds, nil
 }
 
-// takesNodeAway reports whether a fault of the monkey makes a node unreachable, and not merely slow.
+// takesNodeAway reports whether a fault of the monkey takes a node or one of its replicas out of service, and does not merely make it slow.
 func takesNodeAway(k drill.Kind) bool {
 	return k != drill.Slow && k != drill.Drop && k != drill.DiskSlow
 }
@@ -156,7 +157,7 @@ func plannedFault(c drill.Command, role string, companies int) launcher.PlannedF
 	//   - Pick selects among equivalent nodes. Any number will do, so it is the victim's number.
 	//   - All makes a one-way partition cut the target's messages to all other nodes, and not to only one. The drill calls that
 	//     Rest.
-	p := launcher.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest}
+	p := launcher.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest, Seed: c.Seed}
 	switch target.Role {
 	case drill.Leader:
 		p.At = message.MonkeyLeaders
@@ -189,6 +190,9 @@ func faultDuration(steps []drill.Step) (d time.Duration) {
 	c := steps[0].Command
 	if c.For > 0 {
 		return c.For
+	}
+	if c.Memory { // no step ends it; this is the time that clients get to meet the damage
+		return monkeyFlipTime
 	}
 
 	for _, s := range steps[1:] {

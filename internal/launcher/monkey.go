@@ -134,6 +134,12 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 		return none, err
 	}
 
+	if strings.Contains(q.Faults, "memory") { // the planner has checked that these are names of kinds
+		if err := l.checkDamageAllowed("corrupting a node"); err != nil {
+			return none, err
+		}
+	}
+
 	duration := cmp.Or(time.Duration(q.ForMS)*time.Millisecond, forever)
 	runCtx, stop := context.WithTimeout(l.stopping, duration)
 	now := time.Now()
@@ -395,8 +401,10 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 	k.awaitCaughtUp(healCtx, !yieldToUsers) // a user's fault must wait for the recovery too
 }
 
-// awaitCaughtUp waits until every company has a leader and no replica is catching up, so that the cluster can tolerate losing a
-// node. It gives up after monkeyRecoveryTimeout without progress, and if yieldToUsers is set, when a user is waiting to inject a
+// awaitCaughtUp waits until every company has a leader and no replica is catching up or being repaired, so that the cluster can
+// tolerate losing a node.
+//
+// It gives up after monkeyRecoveryTimeout without progress, and if yieldToUsers is set, when a user is waiting to inject a
 // fault. states summarizes the launcher's processes and faults (see fingerprint) just before the report r was taken.
 func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health.Report, states []string, ok bool) {
 	ctx, cancel := k.l.withStallTimeout(ctx, monkeyRecoveryTimeout)
@@ -409,7 +417,7 @@ func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health
 		}
 
 		behind := slices.ContainsFunc(r.Companies, func(c health.Company) bool {
-			return len(c.CatchingUp) > 0 || c.Leader == nil
+			return len(c.CatchingUp) > 0 || len(c.Repairing) > 0 || c.Leader == nil
 		})
 		if !behind {
 			return r, states, true
@@ -479,6 +487,13 @@ func (k *monkey) inject(
 		if err := l.pause(ctx, victim); err != nil {
 			return nil, err
 		}
+	case "memory":
+		flip, err := l.corruptMemory(ctx, victim, p.Seed)
+		if err != nil {
+			return nil, err
+		}
+		k.record(p, words, began)
+		return func(ctx context.Context) { k.exposeFlip(ctx, flip.Company) }, nil
 	default:
 		f, err := l.fault(ctx, words, p.Duration+grace)
 		if err != nil && f.ID == 0 { // a fault that has an ID is active, even if the wait for the nodes failed
@@ -496,6 +511,13 @@ func (k *monkey) inject(
 	run := l.runOf(victim)
 	k.record(p, words, began)
 	return func(ctx context.Context) { k.bringBack(ctx, p, victim, run) }, nil
+}
+
+// exposeFlip makes the owners of a company read all their data. If no client has met the flipped bit, its node thus finds it now,
+// and not during a later fault. The result does not matter: a flip that stays unnoticed fails the next comparison of all replicas.
+func (k *monkey) exposeFlip(ctx context.Context, company message.CompanyID) {
+	const allCompanies = false
+	_, _ = k.witness.Verify(ctx, company, allCompanies)
 }
 
 // bringBack resumes or revives the node whose given run the monkey has paused or killed.
@@ -530,7 +552,10 @@ func (l *Launcher) runOf(id message.NodeID) uint64 {
 
 // record appends a fault to the replay script, as a shell command.
 func (k *monkey) record(p PlannedFault, words string, at time.Time) {
-	line := fmt.Sprintf("%s --for %s", words, p.Duration.Round(time.Millisecond))
+	line := words
+	if p.Kind != "memory" { // the node ends that fault by itself
+		line += " --for " + p.Duration.Round(time.Millisecond).String()
+	}
 	k.update(func(status *message.Monkey) {
 		previous := k.began
 		if status.Faults > 0 {

@@ -15,17 +15,24 @@ import (
 type PlannedFault struct {
 	After    time.Duration // the delay from the start of the previous fault
 	Duration time.Duration
-	Kind     string            // kill, pause, partition, oneway, slow, drop, disk-slow
+	Kind     string            // kill, pause, partition, oneway, slow, drop, disk-slow, memory
 	At       string            // message.MonkeyLeaders, or MonkeyBackups for followers; empty: any node
 	Company  message.CompanyID // the company whose leader or follower is targeted, if possible
 	Pick     int               // selects among equivalent targets
 	All      bool              // oneway: drop the node's messages to all other nodes, not just to one
 	Amount   string            // for slow, drop and disk-slow, such as 50ms or 10%
+	Seed     uint64            // for memory: selects the bit
 }
 
-// removesNode reports whether the fault makes its target unavailable to its companies.
+// removesNode reports whether the fault makes its target unavailable to its companies. A flip in memory does that to
+// one of them, while the replica is repaired.
 func (p PlannedFault) removesNode() bool {
-	return p.Kind == "kill" || p.Kind == "pause" || p.Kind == "partition" || p.Kind == "oneway"
+	return p.hitsProcess() || p.Kind == "partition" || p.Kind == "oneway"
+}
+
+// hitsProcess reports whether the fault is an event in its target's process, as opposed to a lasting fault of its links or disk.
+func (p PlannedFault) hitsProcess() bool {
+	return p.Kind == "kill" || p.Kind == "pause" || p.Kind == "memory"
 }
 
 // downNodes returns the sorted IDs of the nodes that are unavailable to some company or register.
@@ -103,7 +110,6 @@ func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words strin
 		return "", 0, false
 	}
 
-	stopsProcess := p.Kind == "kill" || p.Kind == "pause"
 	for _, n := range p.victims(r) {
 		i := slices.IndexFunc(r.Nodes, func(x health.Node) bool { return x.ID == n })
 		if i < 0 {
@@ -116,9 +122,9 @@ func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words strin
 			continue
 		}
 
-		// A kill or a pause has been checked above. Any other fault is checked for each command, because it depends on the links.
+		// A fault of the process has been checked above. Any other is checked for each command, because it depends on the links.
 		for _, words := range p.commands(n, r, edges) {
-			if stopsProcess || r.CutCosts(words) == "" { // CutCosts is "" if the network fault leaves every company a majority
+			if p.hitsProcess() || r.CutCosts(words) == "" { // CutCosts is "" if the network fault leaves every company a majority
 				return words, n, true
 			}
 		}
@@ -143,6 +149,8 @@ func (p PlannedFault) commands(n message.NodeID, r health.Report, edges []messag
 	switch p.Kind {
 	case "kill", "pause":
 		return []string{p.Kind + " " + n.String()}
+	case "memory":
+		return []string{fmt.Sprintf("corrupt %s --seed %d", n, p.Seed)}
 	case "disk-slow":
 		return []string{fmt.Sprintf("disk slow %s %s", n, p.Amount)}
 	case "partition":

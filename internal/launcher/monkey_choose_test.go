@@ -64,7 +64,7 @@ func TestMonkeyTakesNoMajority(t *testing.T) {
 		one := rapid.IntRange(0, n-1)
 		dead := rapid.SliceOfNDistinct(one, 0, n, rapid.ID[int]).Draw(t, "dead")
 		cut := rapid.IntRange(-1, n-1).Draw(t, "cut off")
-		p := PlannedFault{Kind: rapid.SampledFrom([]string{"kill", "pause", "partition", "oneway", "slow", "drop", "disk-slow"}).Draw(t, "kind"), Pick: rapid.IntRange(0, 20).Draw(t, "pick"),
+		p := PlannedFault{Kind: rapid.SampledFrom([]string{"kill", "pause", "partition", "oneway", "slow", "drop", "disk-slow", "memory"}).Draw(t, "kind"), Pick: rapid.IntRange(0, 20).Draw(t, "pick"),
 			At: rapid.SampledFrom([]string{"", message.MonkeyLeaders, message.MonkeyBackups}).Draw(t, "at"), Company: message.CompanyID(rapid.IntRange(0, n).Draw(t, "company")),
 			All: rapid.Bool().Draw(t, "all"), Amount: "10%"}
 		r := healthReport(n, dead, cut)

@@ -63,7 +63,7 @@ func allMonkeyOptions() []monkeyOption {
 		{
 			name:  "--faults",
 			value: "LIST",
-			does:  "comma-separated fault kinds: kill, pause, partition, oneway, slow, drop, disk-slow (default: all except disk-slow)",
+			does:  "comma-separated fault kinds: kill, pause, partition, oneway, slow, drop, disk-slow, memory (default: all except the last two)",
 			set: func(q *message.MonkeyRequest, v string) error {
 				q.Faults = v
 				if strings.TrimSpace(v) == "" {

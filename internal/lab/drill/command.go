@@ -101,6 +101,9 @@ type Command struct {
 	Power   bool          // kill by a power failure
 	Machine bool          // kill or pause the node's mapd too
 	For     time.Duration // the fault expires after this long; 0 means never
+	Seed    uint64        // for corrupt; 0 lets the launcher choose
+	// Memory says that a corrupt hits a running node. The line does not show that, so ParseScript infers it from the earlier ones.
+	Memory bool
 }
 
 // operand is the type of a command's positional argument.
@@ -191,6 +194,9 @@ func (c Command) String() string {
 	if c.Machine {
 		words = append(words, "--machine")
 	}
+	if c.Seed != 0 {
+		words = append(words, "--seed", strconv.FormatUint(c.Seed, 10))
+	}
 	if c.For > 0 {
 		words = append(words, "--for", c.For.String())
 	}
@@ -273,8 +279,8 @@ func ParseCommand(line string) (Command, error) {
 	return c, nil
 }
 
-// parseOptions parses --wipe, --power, --machine and --for, and returns the remaining words. An option that is repeated or does
-// not apply to the verb matches none of the first cases, and is reported as invalid.
+// parseOptions parses --wipe, --power, --machine, --seed and --for, and returns the remaining words. An option that is repeated or
+// does not apply to the verb matches none of the first cases, and is reported as invalid.
 func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 	var rest []string
 	for i := 0; i < len(words); i++ {
@@ -285,6 +291,13 @@ func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 			c.Power = true
 		case words[i] == "--machine" && (f.verb == "kill" || f.verb == "pause") && !c.Machine:
 			c.Machine = true
+		case words[i] == "--seed" && f.verb == "corrupt" && c.Seed == 0 && i+1 < len(words):
+			i++
+			seed, err := message.ParseNumber(words[i])
+			if err != nil || seed == 0 {
+				return nil, message.Errorf(message.InvalidArgument, "invalid seed %s: expected a positive integer", message.Quote(words[i]))
+			}
+			c.Seed = seed
 		case words[i] == "--for" && f.timed && c.For == 0 && i+1 < len(words):
 			i++
 			d, err := parseDuration(words[i])
@@ -295,7 +308,7 @@ func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 		case strings.HasPrefix(words[i], "--"):
 			return nil, message.Errorf(message.InvalidArgument,
 				"option %s is not valid for %s; --for TIME applies to faults that can expire, --wipe to revive, "+
-					"--power to kill, and --machine to kill and pause", message.Quote(words[i]), f.verb)
+					"--power to kill, --machine to kill and pause, and --seed to corrupt", message.Quote(words[i]), f.verb)
 		default:
 			rest = append(rest, words[i])
 		}

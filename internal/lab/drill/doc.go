@@ -45,7 +45,9 @@
 //
 //	DRILL21  It is "pass" only if every fault was injected, every key's history was found legal in time, and nothing has leaked.
 //	DRILL24  After the heal, everything that the clients use works within Config.RecoveryTimeout.
-//	DRILL25  No node finds damage in a replica, unless the drill has corrupted that node before (repairs.go).
+//	DRILL25  No node finds damage in a replica, unless the drill has corrupted that node before. A flip in memory explains only
+//	    one case (repairs.go).
+//	DRILL26  By the end, a flipped bit has been repaired, or no longer matters because it was overwritten, freed or lost in a restart.
 //
 // Clients also take short read and write leases, and release them or let them expire. Reads under a lease come from a cache,
 // and must be linearizable too.

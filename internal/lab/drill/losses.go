@@ -140,7 +140,7 @@ func (c Command) stops(n message.NodeID) bool {
 	case "kill all":
 		return true
 	case "kill", "disk full", "corrupt", "node remove":
-		return c.Nodes[0].Node == n
+		return c.Nodes[0].Node == n && !c.Memory
 	}
 	return false
 }

@@ -163,4 +163,4 @@ func (c Command) victim() int {
 }
 
 // ends reports whether the command ends or continues a fault that an earlier command started.
-func (c Command) ends() bool { return c.Verb == "revive" || c.Verb == "resume" || c.Verb == "corrupt" }
+func (c Command) ends() bool { return c.Verb == "revive" || c.Verb == "resume" || c.Kind() == Corrupt }

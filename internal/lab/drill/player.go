@@ -107,7 +107,7 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 // do runs one command, records its outcome, and updates p.state. If a revived node rejects its files, do revives it again with
 // --wipe.
 func (p *player) do(ctx context.Context, c Command) {
-	if c.ends() && p.failed[c.Nodes[0].Node] { // c is a revive, a resume or a corrupt
+	if c.ends() && p.failed[c.Nodes[0].Node] { // c is a revive, a resume or a corrupt of files
 		return // the fault was never injected
 	}
 
@@ -300,8 +300,9 @@ func (p *player) healAll(ctx context.Context) {
 func (p *player) spans() []Done {
 	for i := range p.done {
 		d := &p.done[i]
-		// Moving the registers is not a fault, and never ends. For a command that blocks, do has set Until already.
-		if d.Command.Verb == "reg spread" || d.Command.blocks() {
+		// Moving the registers is not a fault, and no command ends a flip in memory. For a command that blocks, do has set
+		// Until already.
+		if d.Command.Verb == "reg spread" || d.Command.Memory || d.Command.blocks() {
 			continue
 		}
 		if d.Command.For > 0 {
@@ -339,6 +340,8 @@ func (c Command) Kind() Kind {
 	switch {
 	case c.Verb == "revive" && c.Wipe:
 		return Wipe
+	case c.Memory:
+		return Memory
 	case c.Machine:
 		return Machine
 	case c.Power:

@@ -3,6 +3,7 @@ package drill
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -15,6 +16,9 @@ import (
 
 // Owners repair a replica that a bug has made differ, just as they repair a flipped bit. The final comparison would then find
 // them equal. A drill therefore fails on every repair that it has not caused (DRILL25).
+//
+// The final comparison reads all data of every owner. If an injected flip is still there, either the owner finds it then, or the
+// comparison fails. What remains to be checked here is that each case ends with a repair (DRILL26).
 
 const (
 	// A node forgets its cases when it is killed, so they are read throughout the drill.
@@ -41,7 +45,8 @@ type seenRepair struct {
 	at time.Duration
 }
 
-// monitorRepairs polls every node for cases of damage. finish ends the polling, and reports the cases that no fault explains.
+// monitorRepairs polls every node for cases of damage. finish ends the polling, and reports the cases that no fault explains,
+// and those that are not repaired.
 func (r *run) monitorRepairs(ctx context.Context) (finish func()) {
 	if r.cluster.Repairs == nil {
 		return func() {}
@@ -60,19 +65,43 @@ func (r *run) monitorRepairs(ctx context.Context) (finish func()) {
 	})
 
 	return func() {
+		r.awaitRepairs(ctx)
 		close(stop)
 		wg.Wait()
 		r.pollRepairs(ctx, seen)
 		inOrder := func(a, b repairID) int {
 			return cmp.Or(cmp.Compare(seen[a].at, seen[b].at), cmp.Compare(a.node, b.node), cmp.Compare(a.number, b.number))
 		}
+		explained := map[message.NodeID]int{}
 		for _, id := range slices.SortedFunc(maps.Keys(seen), inOrder) {
+			if _, old := earlier[id]; old {
+				continue
+			}
 			x := seen[id]
-			if _, old := earlier[id]; !old && !r.corrupted(id.node, x.at) {
-				r.report(history.Diverged, "node %s found damage in its replica of %s (%s, found by %s), but the drill had injected none",
-					id.node, x.Company.Name(), x.What, x.FoundBy)
+			if flips, files := r.injectedInto(id.node, x.at); files || explained[id.node] < flips {
+				explained[id.node]++
+				continue
+			}
+			r.report(history.Diverged, "node %s found damage in its replica of %s (%s, found by %s) that the drill had not injected",
+				id.node, x.Company.Name(), x.What, x.FoundBy)
+		}
+	}
+}
+
+// awaitRepairs waits until no member has a case that is not complete, and reports one that remains.
+func (r *run) awaitRepairs(ctx context.Context) {
+	err := retryFor(ctx, r.cfg.HealTimeout, func() error {
+		current := map[repairID]seenRepair{}
+		r.pollRepairs(ctx, current)
+		for id, x := range current {
+			if !x.Stage.Complete() {
+				return fmt.Errorf("node %s has not repaired its replica of %s (%s; stage: %s)", id.node, x.Company.Name(), x.What, x.Stage)
 			}
 		}
+		return nil
+	})
+	if err != nil {
+		r.report(history.Stuck, "%v after the final comparison, %v", r.cfg.HealTimeout, err)
 	}
 }
 
@@ -95,9 +124,17 @@ func (r *run) pollRepairs(ctx context.Context, seen map[repairID]seenRepair) {
 	})
 }
 
-// corrupted reports whether the drill had damaged a node by the given time.
-func (r *run) corrupted(n message.NodeID, by time.Duration) bool {
-	return slices.ContainsFunc(r.player.spans(), func(d Done) bool {
-		return d.Command.Verb == "corrupt" && d.Command.Nodes[0].Node == n && d.At <= by
-	})
+// injectedInto returns how many bits the drill had flipped in a node's memory by the given time, and whether it had corrupted the
+// node's files.
+func (r *run) injectedInto(n message.NodeID, by time.Duration) (flips int, files bool) {
+	for _, d := range r.player.spans() {
+		switch c := d.Command; {
+		case c.Verb != "corrupt" || c.Nodes[0].Node != n || d.At > by:
+		case c.Memory:
+			flips++
+		default:
+			files = true
+		}
+	}
+	return flips, files
 }

@@ -46,6 +46,7 @@ const (
 	DropReplies Kind = "drop-replies" // a node applies changes, but does not reply to clients
 	OneWayLong  Kind = "oneway-long"  // a one-way cut between a node and all others, sometimes long enough to reveal a stall
 	Machine     Kind = "machine"      // a node and its mapd die or are cut off, usually until their programs lose their locks
+	Memory      Kind = "memory"       // flip a bit in the memory of a running node
 )
 
 // kindSpec describes how to plan a kind of fault.
@@ -81,6 +82,7 @@ func kindSpecs() []kindSpec {
 		{kind: DropReplies, plan: (*planner).dropReplies},
 		{kind: OneWayLong, out: 1, links: true, plan: (*planner).oneWayLong},
 		{kind: Machine, out: 1, revives: true, plan: (*planner).machine},
+		{kind: Memory, out: 1, plan: (*planner).memory},
 	}
 }
 

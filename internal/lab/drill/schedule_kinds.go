@@ -49,6 +49,19 @@ func (g *planner) corrupt(duration time.Duration) {
 	g.event(g.at+(duration/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Nodes: []NodeRef{sameVictim(v)}})
 }
 
+// memory flips a bit in a running node. The node counts as out for the duration, in which the clients are likely to meet the
+// damage, and its replica is then reloaded.
+func (g *planner) memory(duration time.Duration) {
+	v := g.victim()
+	if v.Role == Any && g.Companies > 0 { // only an owner is certain to have data
+		v.Role = Leader
+		v.Company = 1
+	}
+	seed := 1 + g.rng.Uint64N(1<<32)
+	g.event(g.at, Command{Verb: "corrupt", Nodes: []NodeRef{v}, Memory: true, Seed: seed})
+	g.markOngoing(duration, 1, false)
+}
+
 func (g *planner) pause(duration time.Duration) {
 	g.outage(g.victim(), Command{Verb: "pause"}, Command{Verb: "resume"}, duration, false)
 }

@@ -115,7 +115,10 @@ func TestPlanKeepsItsBounds(t *testing.T) {
 			if _, err := ParseCommand(c.String()); err != nil || strings.Contains(c.String(), "@") {
 				t.Fatalf("%s cannot be done: %v", c, err)
 			}
-			if c.Verb == "corrupt" || c.Wipe {
+			if c.Memory && slices.Contains(state.Out(at), c.Nodes[0].Node) {
+				t.Fatalf("%s, but the node is out", c)
+			}
+			if c.Kind() == Corrupt || c.Wipe {
 				if out := state.Out(at); !slices.Equal(out, []message.NodeID{c.Nodes[0].Node}) {
 					t.Fatalf("DRILL3: %s while %v are out", c, out)
 				}

@@ -2,6 +2,7 @@ package drill
 
 import (
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -60,6 +61,9 @@ func ParseScript(text string) ([]Step, error) {
 
 		// Sleeps add up until the next command.
 		pause += step.After
+		if c := &step.Command; c.Verb == "corrupt" {
+			c.Memory = !isDead(c.Nodes[0], steps, pause)
+		}
 		if step.Command.Verb != "" {
 			steps = append(steps, Step{After: pause, Command: step.Command})
 			pause = 0
@@ -70,6 +74,26 @@ func ParseScript(text string) ([]Step, error) {
 		steps = append(steps, Step{After: pause})
 	}
 	return steps, nil
+}
+
+// isDead reports whether the steps leave a node dead, at the time elapsed after the last of them.
+func isDead(node NodeRef, steps []Step, elapsed time.Duration) bool {
+	for _, s := range slices.Backward(steps) {
+		if c := s.Command; c.targets(node) {
+			switch c.Verb {
+			case "revive":
+				return false
+			case "kill":
+				return c.For == 0 || elapsed < c.For
+			case "disk full":
+				return true
+			case "corrupt": // a node with corrupt files cannot restart by itself
+				return !c.Memory
+			}
+		}
+		elapsed += s.After
+	}
+	return false
 }
 
 // parseLine parses a sleep or a command.

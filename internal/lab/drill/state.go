@@ -41,6 +41,9 @@ func (s *State) has(n message.NodeID) bool { return slices.Contains(s.nodes, n) 
 // Do records a command that was run at the given time. Its nodes must be node IDs, not the placeholders (victims) of a plan.
 func (s *State) Do(at time.Duration, c Command) {
 	s.expire(at)
+	if c.Memory { // the node keeps running, and repairs itself
+		return
+	}
 	switch c.Verb {
 	case "", "reg spread": // moving registers is not a fault, and is not undone
 	case "node add":
