@@ -31,6 +31,7 @@ func Feature() web.Feature {
 			"nodes.healedList":    "HealResult",
 			"nodes.corruptResult": "CorruptNodeResult",
 			"message.Flip":        "BitFlip",
+			"message.MemoryFlip":  "MemoryFlip",
 			"message.Monkey":      "ChaosMonkeyStatus",
 		},
 		// The fault `drop replies` spares these routes, because users need their responses to end the fault.

@@ -34,6 +34,7 @@ func Feature() web.Feature {
 			"health.Node":          "NodeStatus",
 			"health.Clock":         "ClockOffset",
 			"health.Company":       "CompanyStatus",
+			"health.Repair":        "Repair",
 			"health.Registers":     "RegisterStatus",
 			"health.Expiry":        "CertificateExpiry",
 			"health.Backup":        "BackupStatus",
