@@ -117,6 +117,9 @@ func drawCommand(t *rapid.T) Command {
 	}
 	c.Wipe = f.verb == "revive" && rapid.Bool().Draw(t, "wipe")
 	c.Power = f.verb == "kill all" || f.verb == "kill" && rapid.Bool().Draw(t, "power")
+	if f.verb == "corrupt" {
+		c.Seed = rapid.Uint64().Draw(t, "seed")
+	}
 	return c
 }
 
@@ -127,6 +130,9 @@ func TestScriptRoundTrip(t *testing.T) {
 			return Step{After: time.Duration(rapid.IntRange(0, 8_000_000).Draw(t, "ms")) * time.Millisecond, Command: drawCommand(t)}
 		}), 1, 20).Draw(t, "steps")
 		got, err := ParseScript(Script(steps, "a heading\nof two lines"))
+		for i := range got {
+			got[i].Command.Memory = false // no line states it: see TestKindOfCorrupt
+		}
 		if err != nil || !reflect.DeepEqual(got, steps) {
 			t.Fatalf("%v\nis read as\n%v\n%v", Script(steps), Script(got), err)
 		}
