@@ -28,13 +28,11 @@ import (
 const LostSnapshotAdvice = "try `snap save ID FILE`, then run `snap load FILE` with that file or a backup; " +
 	"only if you have neither, run `snap rm ID`"
 
-const keptPrefix = "its store was damaged"
+const keptPrefix = "what is left of a damaged store is kept in "
 
 // KeptStore is the error with which a node reports a lost item, if it has set a damaged store aside in dir. The status repeats it,
 // because that directory may have the last traces of the item.
-func KeptStore(dir string) string {
-	return keptPrefix + ", and what is left of it is kept in " + dir
-}
+func KeptStore(dir string) string { return keptPrefix + dir }
 
 // shortage is one item that one node lacks.
 type shortage struct {
@@ -116,10 +114,12 @@ func (ev *evaluator) copies() (parts []string) {
 	if items, _ := r.describe(func(s shortage) bool { return s.Lost && s.Discard == "" }); items != "" {
 		ev.warn("no complete copy is left of %s", items)
 	}
-	for _, n := range r.Nodes {
-		kept := func(s shortage) bool { return s.node == n.ID && s.Lost && strings.HasPrefix(s.Error, keptPrefix) }
-		if items, s := r.describe(kept); items != "" {
-			ev.warn("node %s has lost %s: %s", n.ID, items, s.Error)
+	named := map[string]bool{} // several items may share a store
+	for _, s := range r.shortages {
+		text := fmt.Sprintf("node %s: %s", s.node, s.Error)
+		if s.Lost && strings.HasPrefix(s.Error, keptPrefix) && !named[text] {
+			named[text] = true
+			ev.warn("%s", text)
 		}
 	}
 	return append(parts, ev.paging()...)

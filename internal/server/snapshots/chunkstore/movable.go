@@ -32,7 +32,9 @@ func (m *movableFS) move(to string) error {
 	defer m.mu.Unlock()
 	err := m.FS.Rename(m.actual, to)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = m.FS.MkdirAll(to, privateDir)
+		if _, err = m.FS.Stat(m.FS.PathDir(to)); err == nil { // a node whose whole directory is gone must not create it again
+			err = m.FS.MkdirAll(to, privateDir)
+		}
 	}
 	if err == nil {
 		m.actual = to
