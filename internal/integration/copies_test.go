@@ -191,6 +191,7 @@ func TestCopiesThatAreLostBlockNothing(t *testing.T) {
 		c := newMaintained(t, 3, 1)
 		for id := range message.NodeID(3) {
 			c.Stop(id)
+			c.ExpectDamage(id)
 			c.must(os.RemoveAll(filepath.Join(c.Dir(id), "snapshots")))
 		}
 		for id := range message.NodeID(3) {

@@ -100,6 +100,7 @@ func TestDamagedDirectoryIsFoundByAnUpload(t *testing.T) {
 		c := newFragile(t, 1, 256<<10)
 		var file bytes.Buffer
 		ok(c.Heap().SaveSnapshot(t.Context(), &file, c.id, "", nil))(t)
+		c.ExpectDamage(0)
 		c.must(os.RemoveAll(filepath.Join(c.Dir(0), "snapshots")))
 
 		ok(c.Heap().LoadSnapshot(t.Context(), &file, nil))(t)

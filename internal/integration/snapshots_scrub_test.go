@@ -86,6 +86,7 @@ func corruptIndex(t *testing.T, n *node.Node) {
 func TestScrubRepairsFlippedBits(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
+		h.ExpectDamage(0, 1, 2)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		heap := h.Heap()

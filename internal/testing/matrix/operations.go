@@ -151,6 +151,13 @@ func rareOperations() []Operation {
 		{Name: "damaged snapshots", perform: outage(damageSnapshots), family: backups, fits: replicated},
 		{Name: "damaged snapshot files of a running node", perform: damageRunningNode, family: backups, fits: replicated},
 		{Name: "damaged snapshot files of a stopped node", perform: outage(damageStoppedNode), family: backups, fits: replicated},
+		{
+			Name:    "damaged files of any kind",
+			perform: outage(damageSomeFiles),
+			options: []testcluster.Option{shortLogs},
+			family:  backups,
+			fits:    survivesANode,
+		},
 		{Name: "lost snapshot files", perform: outage(loseSnapshotFiles), family: backups},
 		{Name: "restore of a damaged snapshot", perform: restoreDamaged, family: backups},
 		{Name: "missed writes", perform: outage(missWrites), small: true, family: outages, fits: mirrored},

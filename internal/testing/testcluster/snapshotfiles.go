@@ -34,6 +34,7 @@ const flipDistance = 10_000
 // DamageSnapshotFiles damages the files of a node's snapshot store that match a pattern. The node may be running.
 func (c *Cluster) DamageSnapshotFiles(id message.NodeID, pattern string, how Damage) {
 	c.T.Helper()
+	c.ExpectDamage(id)
 	for _, path := range c.snapshotFiles(id, pattern) {
 		size := Must[os.FileInfo](c.T)(os.Stat(path)).Size()
 		// Choose the bytes in which to flip a bit. Even a short file gets one.
