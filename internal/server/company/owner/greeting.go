@@ -31,6 +31,7 @@ type greeting struct {
 	Seen    rollback.Start   `json:"seen,omitzero"`    // the latest start of the receiver that the sender has accepted
 	Refused rollback.Start   `json:"refused,omitzero"` // a start of the receiver that is from an old copy of its files
 	Call    bool             `json:"call,omitzero"`    // the sender asks for Answers
+	Reply   bool             `json:"reply,omitzero"`   // it answers a greeting, and gets no answer itself unless it is refused
 	Answers []replicaAnswer  `json:"answers,omitempty"`
 }
 
@@ -151,7 +152,7 @@ func (h *Host) receiveGreeting(from nodeAddr, g *greeting) bool {
 		h.greeter.owe(from, g.Starts.Last())
 		return false
 	}
-	if presents || g.Call {
+	if (presents || g.Call) && !g.Reply {
 		h.greeter.owe(from, rollback.Start{})
 	}
 	h.rollCalls.record(g.Answers)
@@ -169,7 +170,7 @@ func (h *Host) answerLoop() {
 		owed := h.greeter.takeOwed()
 		answers := h.ownAnswers(h.memberships())
 		for to, refused := range owed {
-			h.greet(to, greeting{Refused: refused, Answers: answers})
+			h.greet(to, greeting{Reply: true, Refused: refused, Answers: answers})
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/cluster/latency"
+	"dmalloc/internal/server/cluster/starts"
 	"dmalloc/message"
 )
 
@@ -115,7 +116,8 @@ func singleNodeConfig(dir string) Config {
 func emptyHost(cfg Config) *Host {
 	cfg.Settings = singleNodeConfig("").Settings
 	cfg.Latency = latency.New(latency.Config{})
-	h := &Host{cfg: cfg}
+	cfg.Starts = new(starts.Record)
+	h := &Host{cfg: cfg, greeter: newGreeter(), rollCalls: newRollCalls()}
 	h.scheduler = newTickScheduler(h)
 	return h
 }
