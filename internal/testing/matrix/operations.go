@@ -161,6 +161,7 @@ func rareOperations() []Operation {
 		{Name: "lost snapshot files", perform: outage(loseSnapshotFiles), family: backups},
 		{Name: "restore of a damaged snapshot", perform: restoreDamaged, family: backups},
 		{Name: "rolled-back node", perform: outage(rollBackNode), nodes: 3, family: outages, fits: mirrored},
+		{Name: "flipped bits", perform: outage(flipBits), family: outages, fits: replicated},
 		{Name: "missed writes", perform: outage(missWrites), small: true, family: outages, fits: mirrored},
 		{
 			Name:    "cached writes",
