@@ -28,6 +28,8 @@ type (
 	ReportRegisters = health.Registers
 	// Liar is a replica of signed registers whose answers contradict its signatures.
 	Liar = health.Liar
+	// ReportRepair is a case of damage in a replica, as a Report lists it.
+	ReportRepair = health.Repair
 	// Clock is how far a node's clock is ahead of this client's.
 	Clock = health.Clock
 

@@ -1,7 +1,6 @@
 package directory
 
 import (
-	"math/rand/v2"
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/company/ordered"
@@ -150,17 +149,17 @@ func (x *dedup) scrub(from uint64, bytes int) (next uint64, done bool) {
 // chooses the bit. Its results are those of company.Company.Flip. It needs exclusive access to the state, but leaves alone the
 // memory that snapshots and readers share.
 func (s *State) Flip(seed uint64) (what string, address message.Addr, ok bool) {
-	random := rand.New(rand.NewPCG(seed, 0))
-	bit := uint64(1) << random.IntN(64)
+	bit := uint64(1) << (seed % 64)
+	seed /= 64
 	count := s.names.entries.Len()
 	if count == 0 {
 		s.d = s.d.Clone()
-		s.d.Companies[random.IntN(len(s.d.Companies))].Capacity ^= bit
+		s.d.Companies[seed%uint64(len(s.d.Companies))].Capacity ^= bit
 		return "the list of companies", 0, true
 	}
 
 	var victim message.Name
-	skip := random.IntN(count)
+	skip := int(seed % uint64(count))
 	ordered.Ascend(s.names.entries, func(n message.Name) bool {
 		victim = n
 		skip--

@@ -152,7 +152,7 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			assumeSlotMaps:  format >= 10,
 			assumeNameIndex: format >= 10,
 			liveRestores:    format >= 10,
-			renewal: format >= 10,
+			renewal:         format >= 10,
 		}
 	}
 	return all

@@ -16,14 +16,14 @@
 //
 // Invariants:
 //
-//	COMPARE1  A replica judges only itself, by votes that it has collected. No message orders a replica to withdraw.
-//	COMPARE2  A replica that has differed is in doubt until a majority agrees with it. It then refuses the requests of clients,
+//	ROUND1  A replica judges only itself, by votes that it has collected. No message orders a replica to withdraw.
+//	ROUND2  A replica that has differed is in doubt until a majority agrees with it. It then refuses the requests of clients,
 //	          and takes no Raft snapshot.
-//	COMPARE3  A Raft snapshot counts only if another voter had this replica's fingerprint after the snapshot was captured. The
+//	ROUND3  A Raft snapshot counts only if another voter had this replica's fingerprint after the snapshot was captured. The
 //	          exceptions keep the log from filling the disk: see ConfirmSnapshot.
-//	COMPARE4  An idle company logs nothing and stays quiescent. Once its last change is compared, its owners exchange no
+//	ROUND4  An idle company logs nothing and stays quiescent. Once its last change is compared, its owners exchange no
 //	          messages either. Each only checks that its own fingerprint stays the same.
-//	COMPARE5  A node computes one fingerprint at a time. A replica holds at most two captured states: one that is being hashed,
+//	ROUND5  A node computes one fingerprint at a time. A replica holds at most two captured states: one that is being hashed,
 //	          and one that waits.
 //
 // All of this begins with message.CompareFormat, because the nodes of earlier releases know neither operation. `verify` is

@@ -1,4 +1,4 @@
-package compare_test
+package integration_test
 
 import (
 	"context"
@@ -17,34 +17,34 @@ import (
 )
 
 const (
-	right = "balance=1000"
-	wrong = "balance=9000"
+	rightBalance = "balance=1000"
+	wrongBalance = "balance=9000"
 )
 
-// cluster has three nodes and one company, which stores right at the address at.
-type cluster struct {
+// comparedCluster has three nodes and one company, which stores rightBalance at the address at.
+type comparedCluster struct {
 	*testcluster.Cluster
 	ctx context.Context
 	at  message.Addr
 }
 
-func newCluster(t *testing.T, thresholds message.Thresholds, options ...testcluster.Option) *cluster {
-	c := &cluster{ctx: t.Context()}
+func newComparedCluster(t *testing.T, thresholds message.Thresholds, options ...testcluster.Option) *comparedCluster {
+	c := &comparedCluster{ctx: t.Context()}
 	options = append(options, testcluster.Companies(1), func(s *message.Settings) { s.Thresholds = thresholds })
 	c.Cluster = testcluster.New(t, 3, options...)
 	c.at = testcluster.Must[message.Allocation](t)(c.Heap().Malloc(c.ctx, 4096)).Address
-	c.write(right, c.at)
+	c.write(rightBalance, c.at)
 	c.awaitApplied(1)
 	return c
 }
 
-func (c *cluster) write(text string, at message.Addr) {
+func (c *comparedCluster) write(text string, at message.Addr) {
 	c.T.Helper()
 	testcluster.Must[uint64](c.T)(c.Heap().WriteAt(c.ctx, []byte(text), at))
 }
 
 // keepBusy writes to the company, but not to the balance, until done reports true.
-func (c *cluster) keepBusy(description string, done func() bool) {
+func (c *comparedCluster) keepBusy(description string, done func() bool) {
 	c.T.Helper()
 	c.Wait(description, func() bool {
 		c.write("busy", c.at+1024)
@@ -53,7 +53,7 @@ func (c *cluster) keepBusy(description string, done func() bool) {
 }
 
 // awaitApplied waits until the running owners of a company are at the same index.
-func (c *cluster) awaitApplied(id message.CompanyID) {
+func (c *comparedCluster) awaitApplied(id message.CompanyID) {
 	c.T.Helper()
 	c.Wait("owners at one index", func() bool {
 		indexes := map[uint64]bool{}
@@ -65,7 +65,7 @@ func (c *cluster) awaitApplied(id message.CompanyID) {
 }
 
 // roles returns the leader of a company, and the other two nodes.
-func (c *cluster) roles(id message.CompanyID) (leader, follower, third message.NodeID) {
+func (c *comparedCluster) roles(id message.CompanyID) (leader, follower, third message.NodeID) {
 	c.T.Helper()
 	c.Wait("a leader", func() bool {
 		for n := range c.Nodes {
@@ -80,7 +80,7 @@ func (c *cluster) roles(id message.CompanyID) (leader, follower, third message.N
 }
 
 // diverge makes one replica apply a batch that is not in the log, as a bug would. Its checksums stay right.
-func (c *cluster) diverge(n message.NodeID, id message.CompanyID, b message.Batch) {
+func (c *comparedCluster) diverge(n message.NodeID, id message.CompanyID, b message.Batch) {
 	c.T.Helper()
 	c.ExpectDamage(0, 1, 2) // in a tie, intact owners reload too; see expectOnlyRepair
 	b.Format = message.LatestFormat
@@ -91,7 +91,7 @@ func (c *cluster) diverge(n message.NodeID, id message.CompanyID, b message.Batc
 }
 
 // forge changes the balance on one node.
-func (c *cluster) forge(n message.NodeID, text string) {
+func (c *comparedCluster) forge(n message.NodeID, text string) {
 	c.T.Helper()
 	m := message.New(message.WRITE)
 	m.Company = 1
@@ -108,7 +108,7 @@ func (c *cluster) forge(n message.NodeID, text string) {
 var idleSnapshots = message.Thresholds{RaftIdleMS: 1000, CompareMS: 8000}
 
 // forgeFiles changes the balance in the files of some nodes: cut off, each takes a snapshot that nobody can confirm.
-func (c *cluster) forgeFiles(texts map[message.NodeID]string) {
+func (c *comparedCluster) forgeFiles(texts map[message.NodeID]string) {
 	c.T.Helper()
 	c.cutAllLinks(true)
 	for n, text := range texts {
@@ -117,17 +117,17 @@ func (c *cluster) forgeFiles(texts map[message.NodeID]string) {
 	time.Sleep(5 * time.Second)
 }
 
-func (c *cluster) cutAllLinks(cut bool) {
+func (c *comparedCluster) cutAllLinks(cut bool) {
 	for id, n := range c.Nodes {
 		n.SetFaults(faults.View{Links: map[message.NodeID]faults.Link{(id + 1) % 3: {Cut: cut}, (id + 2) % 3: {Cut: cut}}})
 	}
 }
 
 // stored returns the balance in one node's replica, or "" if that is not in service.
-func (c *cluster) stored(n message.NodeID) (text string) {
+func (c *comparedCluster) stored(n message.NodeID) (text string) {
 	m := message.New(message.READ)
 	m.Address = c.at
-	m.Size = uint64(len(right))
+	m.Size = uint64(len(rightBalance))
 	if r := c.Replica(n, 1); r != nil {
 		_ = r.View(func(state owner.Machine) { text = string(state.Read(m).Data) })
 	}
@@ -135,27 +135,27 @@ func (c *cluster) stored(n message.NodeID) (text string) {
 }
 
 // read returns the balance as a client sees it.
-func (c *cluster) read() (string, error) {
+func (c *comparedCluster) read() (string, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 3*time.Second)
 	defer cancel()
-	p := make([]byte, len(right))
+	p := make([]byte, len(rightBalance))
 	err := c.Heap().ReadAt(ctx, p, c.at)
 	return string(p), err
 }
 
 // reached reports whether a node's last case of damage is in the given stage.
-func (c *cluster) reached(n message.NodeID, stage message.RepairStage) bool {
+func (c *comparedCluster) reached(n message.NodeID, stage message.RepairStage) bool {
 	all := c.Repairs(n)
 	return len(all) > 0 && all[len(all)-1].Stage == stage
 }
 
-func (c *cluster) counter(n message.NodeID, name string) uint64 {
+func (c *comparedCluster) counter(n message.NodeID, name string) uint64 {
 	counters := testcluster.Private[*compare.Service](c.Nodes[n]).Service().Counters()
 	return counters[slices.IndexFunc(counters, func(x message.Counter) bool { return x.Name == name })].Value
 }
 
 // expectEverywhere waits until all owners are equal and in service, and checks the balance.
-func (c *cluster) expectEverywhere(want string) {
+func (c *comparedCluster) expectEverywhere(want string) {
 	c.T.Helper()
 	c.Wait("equal owners", func() bool {
 		all, err := c.Heap().Verify(c.ctx, 0, true)
@@ -176,7 +176,7 @@ func (c *cluster) expectEverywhere(want string) {
 }
 
 // expectOnlyRepair checks that one node has had one case of damage, and the others none.
-func (c *cluster) expectOnlyRepair(damaged message.NodeID, id message.CompanyID, by message.Finder) {
+func (c *comparedCluster) expectOnlyRepair(damaged message.NodeID, id message.CompanyID, by message.Finder) {
 	c.T.Helper()
 	for n := range c.Nodes {
 		all := c.Repairs(n)
@@ -189,8 +189,8 @@ func (c *cluster) expectOnlyRepair(damaged message.NodeID, id message.CompanyID,
 	}
 }
 
-// awaitDispute waits until the given nodes are in dispute, and checks that clients are refused with advice (COMPARE2).
-func (c *cluster) awaitDispute(nodes ...message.NodeID) {
+// awaitDispute waits until the given nodes are in dispute, and checks that clients are refused with advice (ROUND2).
+func (c *comparedCluster) awaitDispute(nodes ...message.NodeID) {
 	c.T.Helper()
 	for _, n := range nodes {
 		c.Wait("a dispute", func() bool { return c.reached(n, message.Disputed) })
@@ -205,24 +205,24 @@ func (c *cluster) awaitDispute(nodes ...message.NodeID) {
 	}
 }
 
-// COMPARE1. In a busy company the owners meet at a COMPARE, and in an idle one at their last entry.
+// ROUND1. In a busy company the owners meet at a COMPARE, and in an idle one at their last entry.
 func TestMinorityIsReloaded(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"idle follower", "busy follower", "idle leader", "busy leader"} {
 		testcluster.Subtest(t, name, func(t *testing.T) {
-			c := newCluster(t, message.Thresholds{CompareMS: 2000})
+			c := newComparedCluster(t, message.Thresholds{CompareMS: 2000})
 			damaged, follower, _ := c.roles(1)
 			if strings.HasSuffix(name, "follower") {
 				damaged = follower
 			}
-			c.forge(damaged, wrong)
+			c.forge(damaged, wrongBalance)
 
 			repaired := func() bool { return c.reached(damaged, message.Reloaded) }
 			if strings.HasPrefix(name, "busy") {
 				c.keepBusy("the repair", repaired)
 			}
 			c.Wait("the repair", repaired)
-			c.expectEverywhere(right)
+			c.expectEverywhere(rightBalance)
 			c.expectOnlyRepair(damaged, 1, message.FoundByComparison)
 		})
 	}
@@ -230,22 +230,22 @@ func TestMinorityIsReloaded(t *testing.T) {
 
 func TestDirectoryIsCompared(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newCluster(t, message.Thresholds{CompareMS: 2000})
+		c := newComparedCluster(t, message.Thresholds{CompareMS: 2000})
 		leader, _, _ := c.roles(0)
 		c.diverge(leader, 0, message.Batch{Elapsed: 1}) // the clock of its stored replies
 		c.Wait("the repair", func() bool {
 			_ = c.Heap().Change(c.ctx, message.SCHEDULE, message.Schedule{}) // keeps the directory busy, even if it refuses
 			return c.reached(leader, message.Reloaded)
 		})
-		c.expectEverywhere(right)
+		c.expectEverywhere(rightBalance)
 		c.expectOnlyRepair(leader, 0, message.FoundByComparison)
 	})
 }
 
-// COMPARE4, with the default schedule.
+// ROUND4, with the default schedule.
 func TestIdleCompanyStaysQuietAndChecksItself(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newCluster(t, message.Thresholds{})
+		c := newComparedCluster(t, message.Thresholds{})
 		time.Sleep(15 * time.Second) // a new cluster balances its leaders, and reads its memberships once
 		leader, follower, _ := c.roles(1)
 		host := testcluster.Private[*owner.Host](c.Nodes[leader])
@@ -274,40 +274,40 @@ func TestIdleCompanyStaysQuietAndChecksItself(t *testing.T) {
 				before, asked(), index, c.Replica(leader, 1).AppliedIndex())
 		}
 
-		c.forge(follower, wrong)
+		c.forge(follower, wrongBalance)
 		c.Wait("the repair", func() bool { return c.reached(follower, message.Reloaded) })
-		c.expectEverywhere(right)
+		c.expectEverywhere(rightBalance)
 		c.expectOnlyRepair(follower, 1, message.FoundByScrub)
 	})
 }
 
 func TestMinorityWithWrongFilesIsReplaced(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newCluster(t, idleSnapshots)
+		c := newComparedCluster(t, idleSnapshots)
 		_, follower, _ := c.roles(1)
-		c.forgeFiles(map[message.NodeID]string{follower: wrong})
+		c.forgeFiles(map[message.NodeID]string{follower: wrongBalance})
 		c.cutAllLinks(false)
 		c.Wait("the replacement", func() bool { return c.reached(follower, message.Replaced) })
-		c.expectEverywhere(right)
+		c.expectEverywhere(rightBalance)
 	})
 }
 
 // With one against one, nobody knows who is right, but a reload removes damage that is only in memory.
 func TestTieEndsWithAReload(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newCluster(t, message.Thresholds{CompareMS: 2000})
+		c := newComparedCluster(t, message.Thresholds{CompareMS: 2000})
 		leader, follower, third := c.roles(1)
 		c.Kill(third)
-		c.forge(leader, wrong)
+		c.forge(leader, wrongBalance)
 		c.Wait("the repair", func() bool { return c.reached(leader, message.Reloaded) })
 		c.Wait("a read", func() bool {
 			got, err := c.read()
-			if err == nil && got != right {
+			if err == nil && got != rightBalance {
 				t.Fatalf("a client read %q", got)
 			}
 			return err == nil
 		})
-		if c.stored(leader) != right || c.stored(follower) != right {
+		if c.stored(leader) != rightBalance || c.stored(follower) != rightBalance {
 			t.Errorf("the owners have %q and %q", c.stored(leader), c.stored(follower))
 		}
 	})
@@ -315,28 +315,28 @@ func TestTieEndsWithAReload(t *testing.T) {
 
 func TestReturningOwnerEndsADispute(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newCluster(t, idleSnapshots)
+		c := newComparedCluster(t, idleSnapshots)
 		leader, follower, third := c.roles(1)
-		c.forgeFiles(map[message.NodeID]string{follower: wrong})
+		c.forgeFiles(map[message.NodeID]string{follower: wrongBalance})
 		c.Kill(third)
 		c.cutAllLinks(false)
 		c.awaitDispute(leader, follower)
-		if c.stored(leader) != right || c.stored(follower) != wrong {
+		if c.stored(leader) != rightBalance || c.stored(follower) != wrongBalance {
 			t.Fatalf("the owners have %q and %q", c.stored(leader), c.stored(follower))
 		}
 
 		c.Ready(c.Restart(third))
 		c.Wait("the replacement", func() bool { return c.reached(follower, message.Replaced) })
 		c.Wait("the end of the dispute", func() bool { return c.reached(leader, message.Reloaded) })
-		c.expectEverywhere(right)
+		c.expectEverywhere(rightBalance)
 	})
 }
 
 // The test follows verdict.Advice. The first new replica copies the leader, and must not outvote the remaining owner (VERDICT2).
 func TestAdviceEndsADisputeOfAllOwners(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newCluster(t, idleSnapshots)
-		texts := map[message.NodeID]string{0: "balance=7000", 1: "balance=8000", 2: wrong}
+		c := newComparedCluster(t, idleSnapshots)
+		texts := map[message.NodeID]string{0: "balance=7000", 1: "balance=8000", 2: wrongBalance}
 		c.forgeFiles(texts)
 		c.cutAllLinks(false)
 		c.awaitDispute(0, 1, 2)
@@ -360,14 +360,14 @@ func TestAdviceEndsADisputeOfAllOwners(t *testing.T) {
 	})
 }
 
-// COMPARE3. No round is due, so only the snapshot can find the damage. The leader would otherwise send it to the third owner, and
+// ROUND3. No round is due, so only the snapshot can find the damage. The leader would otherwise send it to the third owner, and
 // the two would then outvote the intact one.
 func TestSnapshotDoesNotSpreadDamage(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newCluster(t, message.Thresholds{RaftSnapshotEntries: 40, CompareMS: 3_600_000})
+		c := newComparedCluster(t, message.Thresholds{RaftSnapshotEntries: 40, CompareMS: 3_600_000})
 		leader, _, third := c.roles(1)
 		c.Kill(third)
-		c.forge(leader, wrong)
+		c.forge(leader, wrongBalance)
 		for range 130 {
 			c.write("busy", c.at+1024)
 		}
@@ -375,10 +375,10 @@ func TestSnapshotDoesNotSpreadDamage(t *testing.T) {
 		c.Ready(c.Restart(third))
 		c.Wait("the third owner's copy", func() bool { return c.Replica(third, 1).Copied().Index > 0 })
 		c.awaitApplied(1)
-		if got := c.stored(third); got != right {
+		if got := c.stored(third); got != rightBalance {
 			t.Fatalf("the returning owner has %q", got)
 		}
-		c.expectEverywhere(right)
+		c.expectEverywhere(rightBalance)
 	})
 }
 
@@ -386,7 +386,7 @@ func TestSnapshotDoesNotSpreadDamage(t *testing.T) {
 func TestSnapshotsShareRounds(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		const snapshots, entries = 5, 40
-		c := newCluster(t, message.Thresholds{RaftSnapshotEntries: entries, CompareMS: 3_600_000})
+		c := newComparedCluster(t, message.Thresholds{RaftSnapshotEntries: entries, CompareMS: 3_600_000})
 		for range snapshots * entries {
 			c.write("busy", c.at+1024)
 			time.Sleep(time.Millisecond)
@@ -403,7 +403,7 @@ func TestSnapshotsShareRounds(t *testing.T) {
 // Nodes of the previous release would stop at a COMPARE.
 func TestPreviousFormatIsNotCompared(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := &cluster{ctx: t.Context()}
+		c := &comparedCluster{ctx: t.Context()}
 		often := func(s *message.Settings) { s.Thresholds = message.Thresholds{RaftSnapshotEntries: 20, CompareMS: 1} }
 		c.Cluster = testcluster.Start(t, testcluster.Config{
 			Nodes:    3,
@@ -426,9 +426,9 @@ func TestPreviousFormatIsNotCompared(t *testing.T) {
 // A replacement would only copy the leader, so a disputed company keeps the owner that can break the tie.
 func TestDisputeKeepsADeadOwner(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c := newCluster(t, idleSnapshots, testcluster.ReplaceAfter(20*time.Second))
+		c := newComparedCluster(t, idleSnapshots, testcluster.ReplaceAfter(20*time.Second))
 		leader, follower, third := c.roles(1)
-		c.forgeFiles(map[message.NodeID]string{follower: wrong})
+		c.forgeFiles(map[message.NodeID]string{follower: wrongBalance})
 		c.cutAllLinks(false)
 		c.Kill(third)
 		c.awaitDispute(leader, follower)
@@ -436,6 +436,6 @@ func TestDisputeKeepsADeadOwner(t *testing.T) {
 		time.Sleep(30 * time.Second)
 
 		c.Ready(c.Restart(third))
-		c.expectEverywhere(right)
+		c.expectEverywhere(rightBalance)
 	})
 }
