@@ -76,18 +76,9 @@ func damageSomeFiles(r *run) {
 // DamageOf returns the operation that damages a file of one kind in every way.
 func DamageOf(kind FileKind) Operation {
 	perform := func(r *run) {
-		r.snapshot()
 		for _, how := range []fileDamage{flipFile, truncateFile, removeFile} {
-			id := r.running()[0]
-			r.await("wait for a file "+kind.Pattern, func(ctx context.Context) error {
-				// Writes with receipts make the node compact a log, which in turn makes it write its receipts.
-				ctx, _ = client.WithReceipts(ctx)
-				_, err := r.admin.WriteAt(ctx, r.archive.data[:1], r.archive.address)
-				if files := FilesByKind(r.Dir(id)); len(files["receipts/*.sst"]) == 0 {
-					return errors.New("the node has not compacted a log")
-				}
-				return err
-			})
+			r.snapshot() // which also appends to several logs at once, so that the nodes use their journals
+			id := r.nodeWithFile(kind)
 			if !r.damageFile(id, kind, how) {
 				r.fail(history.Idle, "node %s has no file %s", id, kind.Pattern)
 			}
@@ -99,6 +90,25 @@ func DamageOf(kind FileKind) Operation {
 		options: []testcluster.Option{shortLogs},
 		small:   true,
 	}
+}
+
+// nodeWithFile waits until some node has compacted a log, and has a file of a kind or will write one when it stops.
+func (r *run) nodeWithFile(kind FileKind) (id message.NodeID) {
+	r.await("wait for a file "+kind.Pattern, func(ctx context.Context) error {
+		// Writes with receipts make a node compact a log, which in turn makes it write its receipts.
+		ctx, _ = client.WithReceipts(ctx)
+		if _, err := r.admin.WriteAt(ctx, r.archive.data[:1], r.archive.address); err != nil {
+			return err
+		}
+		for _, id = range r.running() {
+			files := FilesByKind(r.Dir(id))
+			if len(files["receipts/*.sst"]) > 0 && (!kind.afterCrash || len(files[kind.Pattern]) > 0) {
+				return nil
+			}
+		}
+		return errors.New("no node has one")
+	})
+	return id
 }
 
 // damageFile stops a node, damages one of its files of a kind, and starts it again. The node must repair itself, or refuse to start
