@@ -265,9 +265,9 @@ func TestCopiesOfNewSnapshotsDoNotDegrade(t *testing.T) {
 func TestCopiesAreReportedByEveryService(t *testing.T) {
 	// Their state is in Raft or in registers, which "core" reports, or means nothing on another node.
 	storeNothing := []string{
-		"balancer", "controlplane", "discovery", "documents", "earlier runs", "fence", "holder", "injector", "jobs",
+		"balancer", "compare", "controlplane", "discovery", "documents", "earlier runs", "fence", "holder", "injector", "jobs",
 		"key views", "lessor", "lockqueue", "mappings", "master", "names", "packer", "pagers", "paths", "placement",
-		"raft state", "rebalance", "recorder", "registers", "resources", "runs", "status watch", "transfers", "upgrade",
+		"raft state", "rebalance", "recorder", "registers", "repair", "resources", "runs", "status watch", "transfers", "upgrade",
 	}
 	reportedBy := map[string]string{"raft": "core", "journal": "core", "registers": "core", "snapshots": "snapshots", "receipts": "receipts"}
 	private := []string{"elections.json", "identity.json", "lock", "receipts.syncs", "signing.key", "snapshots.syncs", "starts.json", "unflushed.json"}
