@@ -32,7 +32,7 @@ func zeroSums(i uint64) (sums pageSums) {
 // checkSector checks b, which is the sector at the offset at in page i, or a copy of it.
 func (t *tree) checkSector(p *page, i, at uint64, b []byte) {
 	if p.sums[at/sectorBytes] != sectorSum(integrity.Sum(b), i, at) {
-		integrity.Fail("the bytes at %s", t.base+message.Addr(i*size+at))
+		integrity.Fail("the %d bytes at %s", sectorBytes, t.base+message.Addr(i*size+at))
 	}
 }
 

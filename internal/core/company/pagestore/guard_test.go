@@ -197,7 +197,7 @@ func TestFlip(t *testing.T) {
 		}
 		s.ReadAt(size, p) // another sector
 		err := caught(func() { s.ReadAt(size+600, p) })
-		if err == nil || err.Error() != "found damage in the bytes at 0x500000001200" {
+		if err == nil || err.Error() != "found damage in the 512 bytes at 0x500000001200" {
 			t.Errorf("%s: the read gave %q, and the error %v", name, p, err)
 		}
 	}
