@@ -54,9 +54,16 @@ func answerVerify(n *Node, m *message.Message, reply func(*message.Message)) {
 	waitMS := min(q.WaitMS, 1<<20) // so that the conversion cannot overflow
 	maxWait := min(time.Duration(waitMS)*time.Millisecond, maxChecksumWait)
 	captured := new(atomic.Uint64) // the index of the state that is being hashed
+	hash := func(ctx context.Context) (any, error) {
+		sums, err := r.Checksums(ctx, from, q.Level, maxWait, captured)
+		if message.CodeOf(err) == message.Retry { // only a replica that is under repair gives this code
+			err = message.Errorf(message.Retry, "not compared, because damage was found in its replica, which is being repaired (see `status`)")
+		}
+		return sums, err
+	}
 	n.polled.Serve(host{n}, m, reply, tasks.Work{
 		Timeout:  checksumTimeout,
-		Run:      func(ctx context.Context) (any, error) { return r.Checksums(ctx, from, q.Level, maxWait, captured) },
+		Run:      hash,
 		Progress: func() tasks.Progress { return tasks.Progress{Index: captured.Load(), Count: r.Hashed()} },
 	})
 }

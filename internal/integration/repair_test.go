@@ -182,6 +182,21 @@ func TestWriteThatMeetsDamageSucceeds(t *testing.T) {
 	}
 }
 
+func TestVerifySaysWhyADamagedOwnerWasNotCompared(t *testing.T) {
+	testcluster.Subtest(t, "follower", func(t *testing.T) {
+		a := newRepairFixture(t, 3)
+		damaged, _ := a.followers()
+		a.FlipByte(damaged, a.address+8)
+
+		const all = false
+		v := ok(a.Heap().Verify(t.Context(), 1, all))(t)[0]
+		want := fmt.Sprintf("node %s: not compared, because damage was found in its replica, which is being repaired (see `status`)", damaged)
+		if v.Missing != want || len(v.Owners) != 2 {
+			t.Errorf("the result is %+v, want two equal owners and %q", v, want)
+		}
+	})
+}
+
 func TestScrubFindsDamageInAFollower(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		a := newRepairFixture(t, 3, func(s *message.Settings) { s.Thresholds.ScrubMS = 200 })
