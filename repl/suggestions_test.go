@@ -50,7 +50,7 @@ func TestShortenedCommandsAsk(t *testing.T) {
 		{"kill 2", true, true, ""},
 		{"kil 2 --yes", true, true, ""},
 		{"kil 2", false, true, ""},
-		{"rev 2 --wipe", true, false, "discards all data"},
+		{"rev 2 --wipe", true, false, "files are kept in node-ID.lost-N"},
 		{"kill 2; corr 2", true, true, "will corrupt the files"},
 		{"corrupt 2", true, false, ""}, // refused without a question, because the node is alive
 		{"di full 2", true, false, "di is short for disk"},

@@ -160,6 +160,7 @@ func addLauncherReport(n *control.Node, processes []control.Node) {
 		n.State = p.State
 		n.Pid = p.Pid
 		n.Work = p.Work
+		n.Refusal = p.Refusal
 		if p.Address != "" {
 			n.Address = p.Address
 			n.HTTP = p.HTTP

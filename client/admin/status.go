@@ -29,6 +29,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	v := health.View{
 		Statuses:  map[message.NodeID]message.NodeStatus{},
 		Processes: map[message.NodeID]string{},
+		Refusals:  map[message.NodeID]string{},
 		Clocks:    map[message.NodeID]health.Clock{},
 	}
 	var (
@@ -45,6 +46,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 			defer mu.Unlock()
 			for _, p := range processes {
 				v.Processes[p.ID] = p.State
+				v.Refusals[p.ID] = p.Refusal
 			}
 		})
 	}

@@ -20,6 +20,8 @@ type Node struct {
 	Leaving bool                `json:"leaving,omitempty"` // it is being drained, and will then leave the cluster
 	// Work describes long work in progress, such as loading a Raft snapshot. It is empty if there is none.
 	Work string `json:"work,omitempty"`
+	// Refusal says why a dead node has refused to run from its files, and what to do. Reviving it from the same files fails again.
+	Refusal string `json:"refusal,omitempty"`
 	// Detector is the state that most nodes' failure detectors report for it: alive, suspect, dead or unknown. It is empty if no
 	// node answers. DetectorMS is how long they have reported it.
 	Detector   string `json:"detector"`

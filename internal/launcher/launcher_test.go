@@ -296,12 +296,18 @@ func TestUnexpectedNodeExit(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantError(t, l.Revive(ctx, 1, false, nil), message.Unavailable, "node 1", "exit status 7", "something burst")
+	if nodes, err := l.Nodes(ctx); err != nil || nodes[1].Refusal != "" {
+		t.Errorf("after a crash, the nodes are %+v (%v), want no refusal", nodes, err)
+	}
 	if err := os.Rename(filepath.Join(dir, "crash"), filepath.Join(dir, "corrupt")); err != nil {
 		t.Fatal(err)
 	}
 	wantError(t, l.Revive(ctx, 1, false, nil), message.Corrupt, "node 1", "were altered")
 	if s := state(l, 1); s.State != Dead || !strings.Contains(s.Reason, "were altered") {
 		t.Errorf("%+v", s)
+	}
+	if nodes, err := l.Nodes(ctx); err != nil || !strings.Contains(nodes[1].Refusal, "were altered") {
+		t.Errorf("the nodes are %+v (%v), want the refusal of node 1", nodes, err)
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)

@@ -38,8 +38,9 @@ type State struct {
 	Host        string         `json:"host"`
 	Address     string         `json:"address"` // the last known address, even if the node is dead
 	HTTP        string         `json:"http"`
-	Since       time.Time      `json:"since"`            // when it entered this state
-	Reason      string         `json:"reason,omitempty"` // why it is dead
+	Since       time.Time      `json:"since"`             // when it entered this state
+	Reason      string         `json:"reason,omitempty"`  // why it is dead
+	Refusal     string         `json:"refusal,omitempty"` // Reason, if the node has refused to run from its files
 	Incarnation uint64         `json:"incarnation"`
 	Work        string         `json:"work,omitempty"` // its long-running task, such as loading a snapshot
 }
@@ -135,11 +136,21 @@ func (l *Launcher) States() []State {
 			HTTP:        m.http,
 			Since:       m.since,
 			Reason:      m.reason,
+			Refusal:     l.refusal(m),
 			Incarnation: *l.state.incarnation(m.id),
 			Work:        m.currentWork(),
 		}
 	}
 	return states
+}
+
+// refusal returns why a dead node has refused to run from its files, or "" if a plain revive may work. l.mu is held.
+func (l *Launcher) refusal(m *member) string {
+	wiping := slices.Contains(l.state.Lost, m.id) // a plain revive finishes the wipe
+	if m.state != Dead || wiping || message.CodeOf(m.failure) != message.Corrupt {
+		return ""
+	}
+	return m.reason
 }
 
 // living counts the nodes that are neither dead nor being killed. l.mu is held.

@@ -54,6 +54,7 @@ func (l *Launcher) Nodes(context.Context) ([]client.Node, error) {
 			HTTP:    s.HTTP,
 			Host:    s.Host,
 			Work:    s.Work,
+			Refusal: s.Refusal,
 		}
 	}
 	return nodes, nil

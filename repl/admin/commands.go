@@ -86,7 +86,17 @@ func nodes(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			}
 		}
 	}
+	for _, n := range nodes {
+		if n.Refusal != "" {
+			r.Note = strings.TrimPrefix(r.Note+"\n"+refusalText(n), "\n")
+		}
+	}
 	return r, nil
+}
+
+// refusalText says why a node has refused to run from its files.
+func refusalText(n client.Node) string {
+	return fmt.Sprintf("node %s cannot start: %s", n.ID, format.Escape(n.Refusal, false))
 }
 
 // nodeRow returns the cells of a node in the table of `nodes`. A cell whose value is unknown or zero is empty.

@@ -373,6 +373,27 @@ func killCost(s *repl.Shell, c *repl.Call, ids []message.NodeID) string {
 	return s.CostOf(c, func(r health.Report) string { return health.KillCosts(r, ids) })
 }
 
+// confirmWipe asks before nodes are wiped. It repeats their refusals, because one may say that the node has the only copy of
+// acknowledged writes.
+func confirmWipe(s *repl.Shell, c *repl.Call, ids []message.NodeID) error {
+	if !s.Asks(c) {
+		return nil
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	nodes, _ := heap(s).Nodes(ctx) // after an error, the question lacks only the refusals
+
+	var b strings.Builder
+	for _, n := range nodes {
+		if n.Refusal != "" && slices.Contains(ids, n.ID) {
+			fmt.Fprintln(&b, refusalText(n))
+		}
+	}
+	fmt.Fprintf(&b, "This restarts %s without any data. The old files are kept in node-ID.lost-N, but the cluster never uses them again.",
+		format.NodesText(ids))
+	return s.Confirm(c, b.String())
+}
+
 // revive is the command `revive`.
 func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ids, err := nodeArguments(s, c, "dead")
@@ -385,7 +406,7 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	who, wipe := format.NodesText(ids), c.Flag("--wipe")
 	if wipe {
-		if err := s.Confirm(c, "This discards all data on the disk of "+who+"."); err != nil {
+		if err := confirmWipe(s, c, ids); err != nil {
 			return repl.Result{}, err
 		}
 	}

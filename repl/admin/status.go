@@ -188,6 +188,8 @@ func nodeProblems(n health.Node) string {
 	case n.Answers: // it is reachable
 	case n.State == "starting":
 		return "still opening its files; wait for it"
+	case n.Refusal != "":
+		return "cannot start: " + format.Escape(n.Refusal, false)
 	case n.State == "silent":
 		problems = append(problems, "running but unreachable (partitioned or overloaded)")
 	default:

@@ -144,6 +144,8 @@ func conditionOf(n health.Node, r health.Report) nodeCondition {
 	}
 
 	switch {
+	case n.Refusal != "":
+		return nodeCondition{text: "dead, and " + nodeProblems(n)}
 	case n.State == "dead" || n.State == "paused":
 		return nodeCondition{text: n.State} // the verdict has the advice, which may be more than one command
 	case !n.Answers:

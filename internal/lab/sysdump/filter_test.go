@@ -99,8 +99,8 @@ func TestEveryMemberIsClassified(t *testing.T) {
 		message.NodeStats{}, message.Tenure{}, message.Copy{}} {
 		walk("", "", reflect.TypeOf(reply))
 	}
-	want := []string{"backup.error", "failures.error", "locks.holder", "locks.name", "missing_copies.error", "names.name",
-		"snapshots.note", "tables.key", "undo.note", "writers.name"}
+	want := []string{".refusal", "backup.error", "failures.error", "locks.holder", "locks.name", "missing_copies.error", "names.name",
+		"nodes.refusal", "snapshots.note", "tables.key", "undo.note", "writers.name"}
 	if got := slices.Sorted(maps.Keys(filtered)); !slices.Equal(got, want) {
 		t.Errorf("filtered %v, want %v; add a member to safeMembers only if it cannot hold user data", got, want)
 	}

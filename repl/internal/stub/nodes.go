@@ -77,6 +77,7 @@ func (f *Cluster) Status(context.Context) (health.Report, error) {
 		Directory: &f.Metadata,
 		Statuses:  map[message.NodeID]message.NodeStatus{},
 		Processes: maps.Clone(f.NodeStates),
+		Refusals:  f.Refusals,
 		Faults:    f.Injected,
 	}
 	for id, state := range f.NodeStates {
@@ -94,7 +95,7 @@ func (f *Cluster) Nodes(context.Context) ([]client.Node, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	nodes := format.Map(f.Metadata.Nodes, func(n message.Node) client.Node {
-		return client.Node{ID: n.ID, State: f.NodeStates[n.ID]}
+		return client.Node{ID: n.ID, State: f.NodeStates[n.ID], Refusal: f.Refusals[n.ID]}
 	})
 	return nodes, nil
 }

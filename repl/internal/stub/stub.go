@@ -41,6 +41,7 @@ type Cluster struct {
 	NextAddress    message.Addr            // of the next allocation
 	RegisterValues map[uint64][]byte
 	NodeStates     map[message.NodeID]string // alive, paused or dead
+	Refusals       map[message.NodeID]string // why dead nodes have refused to run from their files
 	Injected       []client.Fault            // the faults that Fault has added
 	Notice         func(string)              // the function that the shell has passed to SetNotice
 }

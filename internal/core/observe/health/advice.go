@@ -35,6 +35,30 @@ func injected(active []Fault, kind string, n message.NodeID) bool {
 	return slices.ContainsFunc(active, func(f Fault) bool { return f.Fault == kind+" "+n.String() })
 }
 
+// returnAdvice says how to bring back one of the sets of nodes. It does not advise reviving a node that has refused to run from its
+// files, because that would fail again. The remedy depends on the refusal, which is too long for one line.
+func (ev *evaluator) returnAdvice(sets [][]message.NodeID) string {
+	refuses := func(n message.NodeID) bool { return ev.v.Refusals[n] != "" }
+	isBlocked := func(set []message.NodeID) bool { return slices.ContainsFunc(set, refuses) }
+	if usable := slices.DeleteFunc(slices.Clone(sets), isBlocked); len(usable) > 0 || len(sets) == 0 {
+		return restartAdvice(usable, ev.states, ev.v.Faults)
+	}
+
+	var refusing, others []message.NodeID
+	for _, n := range sets[0] {
+		if refuses(n) {
+			refusing = append(refusing, n)
+		} else {
+			others = append(others, n)
+		}
+	}
+	text := "run `nodes` to see why " + nodes(refusing) + " cannot start"
+	if len(others) > 0 {
+		text = restartAdvice([][]message.NodeID{others}, ev.states, ev.v.Faults) + ", and " + text
+	}
+	return text
+}
+
 // restartAdvice says which nodes to bring back, as alternatives does, and what must happen before they can start.
 func restartAdvice(sets [][]message.NodeID, states map[message.NodeID]string, active []Fault) string {
 	hasFullDisk := func(n message.NodeID) bool { return injected(active, "disk full", n) }

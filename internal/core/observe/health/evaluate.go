@@ -109,7 +109,7 @@ func (ev *evaluator) nodes() {
 			ev.report.drained = append(ev.report.drained, n.ID)
 		}
 
-		x := Node{ID: n.ID, State: state, Answers: answers}
+		x := Node{ID: n.ID, State: state, Answers: answers, Refusal: ev.v.Refusals[n.ID]}
 		x.Detector, x.DetectedBy = ev.detectorState(n.ID, answers)
 		if answers {
 			x.CatchingUp = !s.CaughtUp
@@ -402,7 +402,7 @@ func (ev *evaluator) healthyVerdict() string {
 func (ev *evaluator) advice(sets [][]message.NodeID, t troubledCompanies, someStarting bool) (text string) {
 	r := &ev.report
 	if len(sets) > 0 {
-		text += "; " + restartAdvice(sets, ev.states, ev.v.Faults)
+		text += "; " + ev.returnAdvice(sets)
 		if !r.Exact && len(sets) == 1 {
 			text += " (fewer nodes may be enough)"
 		}
@@ -420,7 +420,7 @@ func (ev *evaluator) advice(sets [][]message.NodeID, t troubledCompanies, someSt
 		text += "; " + ev.disputeAdvice(r.Companies[t.disputed[0]])
 	}
 	if dead := ev.died(); len(dead) > 0 && r.State == Degraded {
-		text += "; " + restartAdvice([][]message.NodeID{dead}, ev.states, ev.v.Faults)
+		text += "; " + ev.returnAdvice([][]message.NodeID{dead})
 	}
 	return text
 }

@@ -232,7 +232,7 @@ func (ev *evaluator) setState(c *Company, servers, absent []message.NodeID) []ne
 			return nil
 		}
 		c.Revive, _ = ev.cachedSearch([]need{n})
-		c.Why += "; " + restartAdvice(c.Revive, ev.states, ev.v.Faults)
+		c.Why += "; " + ev.returnAdvice(c.Revive)
 		return []need{n}
 	case c.Leader == nil && len(c.CutOff) == serving:
 		c.State = Unavailable

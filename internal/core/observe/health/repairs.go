@@ -107,14 +107,15 @@ func (r Repair) action(object string) string {
 
 // advice says what the user should do about a case.
 func (r Repair) advice() string {
-	const hardware = "repeated damage on one node means bad hardware"
 	switch {
 	case r.Stage == message.Unrepaired:
-		return "start the owners that are down, and finish any upgrade; if no other owner is left, restore a snapshot"
+		// `snap restore` cannot help, because it needs a leader in every company.
+		return "start the owners that are down, and finish any upgrade; if no other owner is left, stop the cluster, " +
+			"run `dmalloc snap save last FILE --data DIR`, and start a new cluster with `dmalloc up --data NEW --restore FILE`"
 	case r.Number > 1:
-		return fmt.Sprintf("that is case %d since the node started, and %s, so test the memory of its host", r.Number, hardware)
+		return fmt.Sprintf("that is case %d since the node started, which points to bad hardware, so test the memory of its host", r.Number)
 	}
-	return hardware
+	return "if this node finds damage again, suspect its hardware"
 }
 
 // findRepairs lists the recent cases of all nodes, oldest first. Each node that has any gets one warning: about a case that
@@ -163,7 +164,7 @@ func (ev *evaluator) setDisputed(c *Company, dispute Repair) {
 // disputeAdvice says how to end a company's dispute.
 func (ev *evaluator) disputeAdvice(c Company) string {
 	if len(c.Missing) > 0 {
-		return restartAdvice([][]message.NodeID{c.Missing}, ev.states, ev.v.Faults) + " to break the tie"
+		return ev.returnAdvice([][]message.NodeID{c.Missing}) + " to break the tie"
 	}
 	return verdict.Advice(c.ID, len(c.Owners))
 }

@@ -97,13 +97,13 @@ func TestADisputeMakesACompanyUnavailable(t *testing.T) {
 func TestACompleteRepairLeavesAWarningForAWhile(t *testing.T) {
 	v := damaged(healthyView(3), 1, message.Reloaded)
 	r := Evaluate(v)
-	want := []string{r.Repairs[0].Text + "; repeated damage on one node means bad hardware"}
+	want := []string{r.Repairs[0].Text + "; if this node finds damage again, suspect its hardware"}
 	if r.State != Healthy || r.Cluster.Tolerates != 1 || !slices.Equal(r.Warnings, want) {
 		t.Errorf("the cluster is %s, tolerates %d and warns %q; want healthy, 1 and %q", r.State, r.Cluster.Tolerates, r.Warnings, want)
 	}
 
 	r = Evaluate(damaged(v, 1, message.Replaced))
-	if len(r.Repairs) != 2 || len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], "case 2 since the node started") {
+	if len(r.Repairs) != 2 || len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], "case 2 since the node started, which points to bad hardware") {
 		t.Errorf("after a second case, %d are listed and the warnings are %q; want 2, and one warning that counts them", len(r.Repairs), r.Warnings)
 	}
 
@@ -115,5 +115,15 @@ func TestACompleteRepairLeavesAWarningForAWhile(t *testing.T) {
 	r = Evaluate(change(v, 1, func(s *message.NodeStatus) { s.TimeMS += 2 * RepairShownFor.Milliseconds() }))
 	if len(r.Repairs)+len(r.Warnings) > 0 {
 		t.Errorf("much later, the report has %+v and %q, want nothing", r.Repairs, r.Warnings)
+	}
+}
+
+// A company without a serving owner cannot take part in `snap restore`.
+func TestTheLastOwnerIsRestoredInANewCluster(t *testing.T) {
+	r := Evaluate(damaged(healthyView(3), 1, message.Unrepaired))
+	for _, want := range []string{"`dmalloc snap save last FILE --data DIR`", "`dmalloc up --data NEW --restore FILE`"} {
+		if len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], want) {
+			t.Errorf("the warnings are %q, want one with %s", r.Warnings, want)
+		}
 	}
 }

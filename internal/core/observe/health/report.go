@@ -35,6 +35,7 @@ type View struct {
 	Directory *message.Directory
 	Statuses  map[message.NodeID]message.NodeStatus // the replies of the nodes that responded
 	Processes map[message.NodeID]string             // alive, dead, paused or starting; without a launcher, only starting is known
+	Refusals  map[message.NodeID]string             // from the launcher: why a dead node has refused to run from its files
 	Clocks    map[message.NodeID]Clock              // of the nodes that responded
 	Faults    []Fault                               // the injected faults, from the launcher
 	Liars     []Liar                                // of signed registers
@@ -151,6 +152,8 @@ type Node struct {
 	DetectedBy []message.NodeID `json:"-"`
 	// KillCosts says which companies would lose their majority without this node; empty if none would.
 	KillCosts string `json:"kill_costs,omitempty"`
+	// Refusal says why a dead node has refused to run from its files, and what to do.
+	Refusal string `json:"refusal,omitempty"`
 }
 
 // Company is the health of a company.
