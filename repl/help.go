@@ -33,7 +33,8 @@ func helpVerb() Verb {
 }
 
 // help is `h`. If the subject has several meanings, the first of these wins: a reference page such as `h errors`, one of the user's
-// aliases, the full name of a command, a topic, and an abbreviation of a command.
+// aliases, the full name of a command, a topic, and an abbreviation of a command. An error code that is also the name of a command is
+// explained after that command.
 func (s *Shell) help(c *Call) (Result, error) {
 	width := s.Console.Width()
 	if len(c.Args) == 0 {
@@ -44,7 +45,9 @@ func (s *Shell) help(c *Call) (Result, error) {
 	}
 
 	subject := strings.Join(format.Map(c.Args, func(w Word) string { return w.Text }), " ")
-	if r, ok := helpErrors(subject, width); ok {
+	found := matching(c.Args[0].Text) // the command with that name, or else all that the word abbreviates
+	isCommandName := len(found) == 1 && found[0].isNamed(subject)
+	if r, ok := helpErrors(subject, width); ok && !isCommandName {
 		return r, nil
 	}
 	if r, ok := helpKeys(subject); ok {
@@ -67,8 +70,6 @@ func (s *Shell) help(c *Call) (Result, error) {
 		return s.listCommands(overview), nil
 	}
 
-	found := matching(c.Args[0].Text) // the command with that name, or else all that the word abbreviates
-	isCommandName := len(found) == 1 && found[0].isNamed(subject)
 	if t := findTopic(subject, allTopics()); t != nil && !isCommandName {
 		return t.help(width), nil
 	}
@@ -148,6 +149,10 @@ func (v *Verb) help(args []Word, width, rows int) (Result, error) {
 	r.Text = fold(v.page(), width)
 	if tooLong := rows > 0 && strings.Count(r.Text, "\n") > rows; tooLong && v.Brief != "" {
 		r.Text = v.briefPage(width)
+	}
+	if code, ok := helpErrors(v.Name, width); ok { // the command's name is also an error code, such as corrupt
+		r.Text += "\nThere is also an error code " + code.Text
+		r.Fields = append(r.Fields, code.Fields...)
 	}
 	return r, nil
 }

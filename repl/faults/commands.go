@@ -2,6 +2,7 @@ package faults
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"dmalloc/client"
@@ -87,7 +88,7 @@ func faultVerbs() []repl.Verb {
 			Run:         corrupt,
 			Effects:     []repl.Effect{repl.NoChange},
 			Long:        true,
-			Does:        "flip a bit in a node's memory, or bits in a dead node's files",
+			Does:        "flip bits in a node's memory, or in a dead node's files",
 			More:        "A running node flips one bit of its stored data, if possible in a company that it leads. It finds the damage when it next uses that data, or in its next periodic check, and repairs it; `status` then reports both. A dead node gets bits flipped in its files, for which an interactive shell asks for confirmation. That node then refuses to start and reports the damage; run `revive ID --wipe` to rebuild it. The same seed flips the same bits in the same data. " + onlyWithDrills,
 			Examples:    []string{"corrupt 2", "corrupt 2 --seed 7"},
 		},
@@ -239,9 +240,12 @@ func confirmCorruption(s *repl.Shell, c *repl.Call, id message.NodeID) error {
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	nodes, _ := heap(s).Nodes(ctx) // after an error, the node may be dead
-	for _, n := range nodes {
-		if n.ID == id && n.State != "dead" && n.State != "unknown" {
+	if nodes, err := heap(s).Nodes(ctx); err == nil { // after an error, the node may be dead
+		i := slices.IndexFunc(nodes, func(n client.Node) bool { return n.ID == id })
+		if i < 0 {
+			return message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)
+		}
+		if state := nodes[i].State; state != "dead" && state != "unknown" {
 			return s.ConfirmAbbreviation(c)
 		}
 	}
