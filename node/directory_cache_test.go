@@ -14,6 +14,7 @@ import (
 func TestDamagedDirectoryIsRepaired(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1)
+		h.ExpectDamage(0)
 		n := h.Nodes[0]
 		served := func() []byte {
 			answer := make(chan *message.Message, 1)

@@ -63,6 +63,7 @@ func TestFingerprint(t *testing.T) {
 func TestCompareOnlyMarksItsEntry(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	d.freeze = writeFreeze{token: 1, until: 1000}
+	d.sealFields()
 	if a := d.apply(1, message.New(message.COMPARE)); !a.Compare || a.Results[0].Code != message.Done || len(a.Log) > 0 {
 		t.Errorf("COMPARE has the effects %+v", a)
 	}

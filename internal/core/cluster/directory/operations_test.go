@@ -7,7 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// A node routes by message.Spec, so the directory must apply exactly the operations that Spec sends here, and TERM.
+// A node routes by message.Spec, so the directory must apply exactly the operations that Spec sends here, and those
+// that every company logs for itself.
 func TestEveryOperationIsApplied(t *testing.T) {
 	for op := message.NONE; op.Valid(); op++ {
 		d, m := sample(), message.New(op)
@@ -15,7 +16,7 @@ func TestEveryOperationIsApplied(t *testing.T) {
 		m.Client, m.Seq = message.ClientID{1}, 1 // RECORD needs both
 		r := New(d).Apply(1, &message.Batch{Messages: []*message.Message{m}}).Results[0]
 		known := !strings.HasPrefix(r.Text, "the directory does not know ")
-		if want := op.Spec().Target == message.ToDirectory || op == message.TERM; known != want {
+		if want := op.Spec().Target == message.ToDirectory || op == message.TERM || op == message.COMPARE; known != want {
 			t.Errorf("%s: logged by the directory: %v, but has a case in change: %v", op, want, known)
 		}
 	}

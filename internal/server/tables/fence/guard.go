@@ -159,7 +159,7 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 		}
 		return code == message.Done
 	})
-	if r.Withdrawal() != nil { // the checks may have seen nothing of its state, and it refuses m by itself
+	if code != message.Done && r.Withdrawal() != nil { // the checks may have seen nothing of its state, and it refuses m by itself
 		return message.Done, ""
 	}
 	return code, why
