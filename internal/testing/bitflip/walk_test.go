@@ -23,7 +23,7 @@ type sample struct {
 }
 
 func newSample() *sample {
-	first := &link{}
+	first := &link{flag: true}
 	first.next = &link{next: first}
 	return &sample{make([]byte, 3, 8), strings.Clone("text"), first, map[uint16]uint32{1: 10, 7: 70}, new([100]byte)}
 }

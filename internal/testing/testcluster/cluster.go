@@ -215,7 +215,7 @@ func (c *Cluster) startOn(id message.NodeID, l net.Listener) error {
 		Hosts:       make([]string, c.Settings.Nodes), // the initial nodes' hosts, which have no names here
 		Dir:         c.Dir(id),
 		Listener:    l,
-		Log:         slog.New(setAsideWatch{c, id}),
+		Log:         slog.New(damageWatch{c, id}),
 		Peers:       c.Peers(),
 		Debug:       c.cfg.HTTP, // serves profiles over HTTP
 		Memory:      c.Memory,

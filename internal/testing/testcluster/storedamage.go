@@ -5,32 +5,34 @@ import (
 	"log/slog"
 	"net"
 
+	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
-// setAsideWatch is the log of a node. It discards everything, but fails the test if the node sets a store aside without
-// [Cluster.ExpectDamage]. The repair would otherwise hide that a crash or a bug has made a store look damaged.
-type setAsideWatch struct {
+// damageWatch is the log of a node. It discards everything, but fails the test if the node sets a store aside, or replaces a
+// damaged cache, without [Cluster.ExpectDamage]. The repair would otherwise hide that a crash or a bug has made it look damaged.
+type damageWatch struct {
 	c  *Cluster
 	id message.NodeID
 }
 
-func (w setAsideWatch) Enabled(_ context.Context, level slog.Level) bool {
-	return level == slog.LevelWarn
+func (w damageWatch) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelWarn
 }
-func (w setAsideWatch) WithAttrs([]slog.Attr) slog.Handler { return w }
-func (w setAsideWatch) WithGroup(string) slog.Handler      { return w }
+func (w damageWatch) WithAttrs([]slog.Attr) slog.Handler { return w }
+func (w damageWatch) WithGroup(string) slog.Handler      { return w }
 
-func (w setAsideWatch) Handle(_ context.Context, r slog.Record) error {
-	if _, declared := w.c.damaged.Load(w.id); declared || r.Message != chunkstore.SetAsideMessage {
+func (w damageWatch) Handle(_ context.Context, r slog.Record) error {
+	isDamage := r.Message == chunkstore.SetAsideMessage || r.Message == integrity.DamagedCopy
+	if _, declared := w.c.damaged.Load(w.id); declared || !isDamage {
 		return nil
 	}
 	var details []slog.Attr
 	for a := range r.Attrs {
 		details = append(details, a)
 	}
-	w.c.T.Errorf("node %s has set aside a store that the test did not damage: %v", w.id, details)
+	w.c.T.Errorf("node %s has found damage that the test did not inject: %s: %v", w.id, r.Message, details)
 	return nil
 }
 
