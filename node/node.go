@@ -20,7 +20,7 @@ import (
 	"dmalloc/internal/server/cluster/placement"
 	"dmalloc/internal/server/cluster/resources"
 	"dmalloc/internal/server/cluster/upgrade"
-	"dmalloc/internal/server/company/compare"
+	"dmalloc/internal/server/company/crosscheck"
 	"dmalloc/internal/server/company/naming"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/company/recovery"
@@ -94,7 +94,7 @@ type Node struct {
 	upgrade   *upgrade.Service
 	recovery  *recovery.Service
 	repairs   *repair.Service
-	compare   *compare.Service
+	compare   *crosscheck.Service
 	resources *resources.Service
 	packer    *packer.Service
 

@@ -9,7 +9,7 @@ import (
 	"dmalloc/internal/server/cluster/placement"
 	"dmalloc/internal/server/cluster/resources"
 	"dmalloc/internal/server/cluster/upgrade"
-	"dmalloc/internal/server/company/compare"
+	"dmalloc/internal/server/company/crosscheck"
 	"dmalloc/internal/server/company/naming"
 	"dmalloc/internal/server/company/recovery"
 	"dmalloc/internal/server/documents/pagers"
@@ -85,7 +85,7 @@ func (n *Node) openServices() (err error) {
 		Probed:    n.latency.AddProbe,
 	})
 	n.packer = packer.New(host{n}, n.cfg.ReadCPU)
-	n.compare = compare.New(host{n}, compare.Config{
+	n.compare = crosscheck.New(host{n}, crosscheck.Config{
 		Period:  time.Duration(n.cfg.Settings.Thresholds.CompareMS) * time.Millisecond,
 		Repairs: n.repairs,
 		DiskLow: n.resources.DiskLow,

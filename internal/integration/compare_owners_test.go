@@ -9,7 +9,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/faults"
-	"dmalloc/internal/server/company/compare"
+	"dmalloc/internal/server/company/crosscheck"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/observe/stats"
 	"dmalloc/internal/testing/testcluster"
@@ -150,7 +150,7 @@ func (c *comparedCluster) reached(n message.NodeID, stage message.RepairStage) b
 }
 
 func (c *comparedCluster) counter(n message.NodeID, name string) uint64 {
-	counters := testcluster.Private[*compare.Service](c.Nodes[n]).Service().Counters()
+	counters := testcluster.Private[*crosscheck.Service](c.Nodes[n]).Service().Counters()
 	return counters[slices.IndexFunc(counters, func(x message.Counter) bool { return x.Name == name })].Value
 }
 
@@ -189,7 +189,7 @@ func (c *comparedCluster) expectOnlyRepair(damaged message.NodeID, id message.Co
 	}
 }
 
-// awaitDispute waits until the given nodes are in dispute, and checks that clients are refused with advice (ROUND2).
+// awaitDispute waits until the given nodes are in dispute, and checks that clients are refused with advice (CROSSCHECK2).
 func (c *comparedCluster) awaitDispute(nodes ...message.NodeID) {
 	c.T.Helper()
 	for _, n := range nodes {
@@ -205,7 +205,7 @@ func (c *comparedCluster) awaitDispute(nodes ...message.NodeID) {
 	}
 }
 
-// ROUND1. In a busy company the owners meet at a COMPARE, and in an idle one at their last entry.
+// CROSSCHECK1. In a busy company the owners meet at a COMPARE, and in an idle one at their last entry.
 func TestMinorityIsReloaded(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"idle follower", "busy follower", "idle leader", "busy leader"} {
@@ -242,7 +242,7 @@ func TestDirectoryIsCompared(t *testing.T) {
 	})
 }
 
-// ROUND4, with the default schedule.
+// CROSSCHECK4, with the default schedule.
 func TestIdleCompanyStaysQuietAndChecksItself(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := newComparedCluster(t, message.Thresholds{})
@@ -360,7 +360,7 @@ func TestAdviceEndsADisputeOfAllOwners(t *testing.T) {
 	})
 }
 
-// ROUND3. No round is due, so only the snapshot can find the damage. The leader would otherwise send it to the third owner, and
+// CROSSCHECK3. No round is due, so only the snapshot can find the damage. The leader would otherwise send it to the third owner, and
 // the two would then outvote the intact one.
 func TestSnapshotDoesNotSpreadDamage(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

@@ -8,5 +8,5 @@
 //
 // It does not collect votes, and does not know whether more will come.
 //
-// Next: package compare (internal/server/company/compare), which collects them and acts on the verdict.
+// Next: package crosscheck (internal/server/company/crosscheck), which collects them and acts on the verdict.
 package verdict

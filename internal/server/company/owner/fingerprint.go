@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// This file has what package compare needs of a replica.
+// This file has what package crosscheck needs of a replica.
 
 // SnapshotGate decides whether a replica's Raft snapshots count. A snapshot is sent to other owners, and replaces the log from
 // which a damaged state could be rebuilt.

@@ -1,4 +1,4 @@
-package compare
+package crosscheck
 
 import (
 	"context"
@@ -49,7 +49,7 @@ type Config struct {
 type Service struct {
 	host    Host
 	cfg     Config
-	hashing chan struct{} // capacity 1; full while a fingerprint is being computed (ROUND5)
+	hashing chan struct{} // capacity 1; full while a fingerprint is being computed (CROSSCHECK5)
 
 	// subjects has no lock, because every request of a client looks at it.
 	subjects [message.MaxCompany + 1]atomic.Pointer[subject]
@@ -162,7 +162,7 @@ func (s *Service) answer(m *message.Message, reply service.Reply) {
 	}
 }
 
-// Refusal returns the reply to a client's request that would use a replica in doubt (ROUND2), and otherwise nil.
+// Refusal returns the reply to a client's request that would use a replica in doubt (CROSSCHECK2), and otherwise nil.
 //
 // The requests that only nodes send are served, and so is DIRECTORY. Without them, no owner could start or be replaced, and the
 // dispute could not end.

@@ -1,4 +1,4 @@
-package compare
+package crosscheck
 
 import (
 	"context"
@@ -27,7 +27,7 @@ type subject struct {
 	id        message.CompanyID
 	replicaID uint64
 
-	inDoubt   atomic.Bool  // it has differed, and no majority has agreed with it since (ROUND2); written under mu
+	inDoubt   atomic.Bool  // it has differed, and no majority has agreed with it since (CROSSCHECK2); written under mu
 	disputed  atomic.Bool  // its last verdict was verdict.Disputed; written under mu
 	cost      atomic.Int64 // nanoseconds that its last fingerprint took
 	capturing wait.SingleTask

@@ -1,4 +1,4 @@
-package compare
+package crosscheck
 
 import (
 	"context"
@@ -97,7 +97,7 @@ func (c *subject) add(r *owner.Replica, x *round) (previous *round) {
 	if same := c.latestAt(x.index); same != nil && same.replica == x.replica && same.vote.Sum != 0 {
 		previous = same
 	}
-	// Drop a round that still waits for its turn (ROUND5), one that the new round repeats, and the oldest if there are too many.
+	// Drop a round that still waits for its turn (CROSSCHECK5), one that the new round repeats, and the oldest if there are too many.
 	for i, old := range slices.Backward(c.rounds) {
 		if !old.hashing || (old.ended && old.index == x.index) || (i == 0 && len(c.rounds) == keptRounds) {
 			old.cancel()
@@ -131,7 +131,7 @@ func (c *subject) run(ctx context.Context, r *owner.Replica, x, previous *round,
 
 	c.mu.Lock()
 	changed := previous != nil && previous.vote.Sum != sum
-	settled := previous != nil && previous.agreed && !changed // ROUND4
+	settled := previous != nil && previous.agreed && !changed // CROSSCHECK4
 	if !changed {
 		x.vote.Sum = sum
 	}
@@ -159,7 +159,7 @@ func (c *subject) run(ctx context.Context, r *owner.Replica, x, previous *round,
 	}
 }
 
-// hash waits for its turn (ROUND5), returns the fingerprint of a captured state, and releases that state.
+// hash waits for its turn (CROSSCHECK5), returns the fingerprint of a captured state, and releases that state.
 func (c *subject) hash(ctx context.Context, x *round, state *owner.CapturedState) (uint64, error) {
 	defer state.Release()
 	select {
@@ -268,7 +268,7 @@ func voteOf(node message.NodeID, a message.FingerprintReply) verdict.Vote {
 	return v
 }
 
-// act does what a verdict demands of this replica (ROUND1), unless the verdict is out of date.
+// act does what a verdict demands of this replica (CROSSCHECK1), unless the verdict is out of date.
 func (c *subject) act(r *owner.Replica, x *round, v verdict.Verdict) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

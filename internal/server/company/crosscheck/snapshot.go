@@ -1,4 +1,4 @@
-package compare
+package crosscheck
 
 import (
 	"context"
@@ -19,13 +19,13 @@ const (
 	askAgain     = 250 * time.Millisecond
 )
 
-// InDoubt reports whether the local replica of a company must not take a Raft snapshot (ROUND2).
+// InDoubt reports whether the local replica of a company must not take a Raft snapshot (CROSSCHECK2).
 func (s *Service) InDoubt(id message.CompanyID) bool {
 	c, _ := s.subject(id)
 	return c != nil && c.inDoubt.Load()
 }
 
-// ConfirmSnapshot reports whether a Raft snapshot that was captured before the given time may count (ROUND3). The replica calls
+// ConfirmSnapshot reports whether a Raft snapshot that was captured before the given time may count (CROSSCHECK3). The replica calls
 // it after writing the snapshot. By then the other owners have usually captured theirs too, so that one round serves all.
 //
 // A replica that is not in doubt relies on its own checksums in these cases, so that its log cannot grow without a bound:
