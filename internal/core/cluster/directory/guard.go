@@ -1,7 +1,6 @@
 package directory
 
 import (
-
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/company/ordered"
 	"dmalloc/internal/core/integrity"
