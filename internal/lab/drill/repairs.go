@@ -18,7 +18,7 @@ import (
 // them equal. A drill therefore fails on every repair that it has not caused (DRILL25).
 //
 // The final comparison reads all data of every owner. If an injected flip is still there, either the owner finds it then, or the
-// comparison fails. What remains to be checked here is that each case ends with a repair (DRILL26).
+// comparison fails. This file therefore only checks that all detected damage is repaired (DRILL26).
 
 const (
 	// A node forgets its cases when it is killed, so they are read throughout the drill.
