@@ -128,7 +128,9 @@ func (c *RollCall) HasMajority(now time.Duration) bool {
 // present returns the voters that are answering, including this replica.
 func (c *RollCall) present(now time.Duration) (present []uint64) {
 	for _, v := range c.voters {
-		if h, answered := c.answers[v]; v == c.self || answered && now < h.at+Wait {
+		h, answered := c.answers[v]
+		answeredRecently := answered && now < h.at+Wait
+		if v == c.self || answeredRecently {
 			present = append(present, v)
 		}
 	}
