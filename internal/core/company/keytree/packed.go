@@ -121,7 +121,8 @@ func (p *packed) seek(key []byte) (i int, found bool) {
 	end := p.len()
 
 	// A key without the common prefix comes before or after all keys. One that is only a part of the prefix compares as less.
-	data, bounds, prefix := p.data, p.bounds, between(p.data, 0, p.bounds[0])
+	data, bounds := p.data, p.bounds
+	prefix := between(data, 0, bounds[0])
 	shared := min(len(key), len(prefix))
 	if order := bytes.Compare(key[:shared], prefix); order < 0 {
 		return 0, false
