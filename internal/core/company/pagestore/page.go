@@ -257,7 +257,9 @@ func (t *tree) insert(c *chunk, g *group, i uint64) *page {
 	g.exist |= bitOf(i)
 	c.count++
 	t.count++
-	g.seal, c.seal, t.seal = g.sum(i), c.sum(i), t.sum()
+	g.seal = g.sum(i)
+	c.seal = c.sum(i)
+	t.seal = t.sum()
 	return &g.pages[at]
 }
 
@@ -272,7 +274,9 @@ func (t *tree) remove(c *chunk, g *group, i uint64) {
 	g.own &^= bitOf(i)
 	c.count--
 	t.count--
-	g.seal, c.seal, t.seal = g.sum(i), c.sum(i), t.sum()
+	g.seal = g.sum(i)
+	c.seal = c.sum(i)
+	t.seal = t.sum()
 }
 
 // newPage allocates a page that holds a copy of old, or zeros if old is nil. If whole is true, its contents are undefined.
