@@ -99,7 +99,8 @@ type replyWindow struct {
 
 func (w *replyWindow) checksum() uint32 {
 	s := &w.replies
-	h := integrity.Hash(0).Word(w.gen).Word(w.low).Word(uint64(s.head)).Word(uint64(len(s.buf))).Word(uint64(cap(s.buf)))
+	h := integrity.Hash(0).Word(w.gen).Word(w.low)
+	h = h.Word(uint64(s.head)).Word(uint64(len(s.buf))).Word(uint64(cap(s.buf)))
 	return h.Word(s.highest).Sum()
 }
 

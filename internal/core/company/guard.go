@@ -70,7 +70,8 @@ func (t *txnLink) checksum() uint32 {
 }
 
 func (x *run) checksum() uint32 {
-	h := integrity.Hash(0).Words(uint64(x.node), x.number, x.session, x.size, uint64(x.next), uint64(x.end), x.lastReport, x.lastClaim)
+	h := integrity.Hash(0).Words(uint64(x.node), x.number, x.session, x.size)
+	h = h.Words(uint64(x.next), uint64(x.end), x.lastReport, x.lastClaim)
 	return addNumbers(h, x.blocks).Sum()
 }
 
