@@ -9,8 +9,8 @@ budget=1440
 setup_foreground=(install)
 setup_background=(compile)
 
-always_foreground=(gofmt build test)
-always_background=(scripts c python javascript alerts vet staticcheck crossvet)
+always_foreground=(gofmt build javascript test)
+always_background=(scripts c python alerts vet staticcheck crossvet)
 
 # The deferred steps are divided into pieces. The time is that of the longest piece on two fast cores, including what it compiles.
 # If a piece takes more than about four minutes, give its step more parts.

@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { open } from "./script.js";
 import { Cluster } from "./server.js";
+import { until } from "./until.js";
 
 const cluster = await new Cluster().start(1);
 const [node] = cluster.urls;
@@ -13,13 +13,6 @@ after(() => {
   cluster.stop();
   setTimeout(() => process.exit(), 50).unref(); // the links keep looking for their nodes
 });
-
-/** @param {() => unknown} done */
-async function until(done) {
-  for (const deadline = Date.now() + 30_000; !done(); await sleep(2)) {
-    assert.ok(Date.now() < deadline, `timed out waiting for ${done}`);
-  }
-}
 
 let documents = 0;
 

@@ -2,13 +2,13 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { open } from "../client.js";
 import { Keeper } from "../keeper.js";
 import { parseExactly, stringifyExactly } from "../numbers.js";
 import { databases, indexedDB } from "./indexeddb.js";
 import { Cluster } from "./server.js";
+import { until } from "./until.js";
 
 Object.assign(globalThis, { indexedDB });
 const cluster = await new Cluster().start(1);
@@ -20,13 +20,6 @@ after(() => {
 const rounded = ["1234567890123456789", "-9007199254740993", "0.1234567890123456789", "1e400", "1e-400"];
 const respelled = ["1.0", "2.50", "1E3", "1e+16", "-0", "-0.0", "0.0000001", "1000000000000000000000"];
 const raw = /** @type {(text: string) => object} */ (/** @type {any} */ (JSON).rawJSON);
-
-/** @param {() => unknown} done */
-async function until(done) {
-  for (const deadline = Date.now() + 60_000; !done(); await sleep(2)) {
-    assert.ok(Date.now() < deadline, `timed out waiting for ${done}`);
-  }
-}
 
 /**
  * Stores an entry with a number as another program would, and opens its document.

@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import { blank, edit } from "../copy.js";
 import { databases, indexedDB } from "./indexeddb.js";
 import { open } from "./script.js";
 import { Cluster } from "./server.js";
+import { until } from "./until.js";
 
 Object.assign(globalThis, { indexedDB });
 after(() => setTimeout(() => process.exit(), 50)); // the links keep looking for their nodes
@@ -17,13 +17,6 @@ async function start() {
   const c = await new Cluster().start(1);
   c.scopes = { scoped: "other", reader: "todo:read" };
   return { c, as: (/** @type {string} */ token, /** @type {string} */ name) => open(name, { nodes: c.urls, token }) };
-}
-
-/** @param {() => unknown} done */
-async function until(done) {
-  for (const deadline = Date.now() + 30_000; !done(); await sleep(2)) {
-    assert.ok(Date.now() < deadline, `timed out waiting for ${done}`);
-  }
 }
 
 test("the unsaved edits of a closed document are not sent with another document's token", async () => {

@@ -10,6 +10,7 @@ import * as source from "../client.js";
 import { maxContentBytes, maxDepth, maxEntries } from "../values.js";
 import { awkward, seeded } from "./random.js";
 import { Cluster } from "./server.js";
+import { until } from "./until.js";
 
 const real = process.env.DMALLOC_URL;
 const cluster = await new Cluster().start(real ? 0 : 1);
@@ -25,13 +26,6 @@ after(() => {
 
 /** @param {string} name */
 const open = (name, token = "") => client.open(name, { nodes: [node], token });
-
-/** @param {() => boolean} done */
-async function until(done) {
-  for (const deadline = Date.now() + 60_000; !done(); await sleep(2)) {
-    assert.ok(Date.now() < deadline, `timed out waiting for ${done}`);
-  }
-}
 
 /**
  * Waits for the state saved, and checks that the cluster then has what the page shows.
