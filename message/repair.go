@@ -5,7 +5,7 @@ type Repair struct {
 	// Number counts the cases since the node started, from 1. A case keeps its number while it passes through the stages.
 	Number  uint64    `json:"number"`
 	Company CompanyID `json:"company"`
-	// What names the damaged part, as in "the bytes at 0x500000001000" or "the index of keys".
+	// What names the damaged part, as in "the 512 bytes at 0x500000001000" or "the index of keys".
 	What    string      `json:"what"`
 	FoundBy Finder      `json:"found_by"`
 	FoundMS int64       `json:"found_ms"` // when, in Unix milliseconds

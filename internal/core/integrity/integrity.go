@@ -7,7 +7,8 @@ import (
 
 // Damage is a part of a state that does not match its checksum.
 type Damage struct {
-	// What names that part for users, as in "the bytes at 0x500000001000" or "the index of keys". It never quotes users' data.
+	// What names that part for users, as in "the 512 bytes at 0x500000001000" or "the index of keys". It never quotes
+	// users' data.
 	What string
 }
 

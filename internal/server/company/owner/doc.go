@@ -1,8 +1,8 @@
 // Package owner runs this node's owners (replicas) of companies (Raft groups). It is the only package that uses Dragonboat, the
 // Raft library. It proposes the requests that change a company, serves reads, takes snapshots and reports which replica leads.
 //
-// A Host runs the replicas of one node (host.go). A Replica is one of them (replica.go), and its machine applies the committed
-// entries to the company's state (machine.go).
+// A Host runs the replicas of one node (host.go, assignment.go). A Replica is one of them (replica.go), and its machine applies the
+// committed entries to the company's state (machine.go).
 //
 // # Terms
 //
