@@ -169,13 +169,14 @@ func TestWriteThatMeetsDamageSucceeds(t *testing.T) {
 			leader := a.leader(1)
 			a.FlipByte(leader, a.address+8)
 
-			ok(a.conn.WriteAt(t.Context(), []byte("y"), a.address+20))(t)
+			ok(a.conn.WriteAt(t.Context(), []byte("y"), a.address+20))(t) // it reads nothing, and must not hide the damage
+			ok(a.conn.FetchAdd(t.Context(), a.address+24, 1))(t)
 			if r := a.awaitCase(leader, 1, message.Reloaded); r.FoundBy != message.FoundByWrite {
 				t.Errorf("the damage was found by a %s, want a write", r.FoundBy)
 			}
-			got := make([]byte, 21)
+			got := make([]byte, 25)
 			check(t, a.conn.ReadAt(t.Context(), got, a.address))
-			if !bytes.HasPrefix(got, []byte(accountText)) || got[20] != 'y' {
+			if !bytes.HasPrefix(got, []byte(accountText)) || got[20] != 'y' || got[24] != 1 {
 				t.Errorf("read %q", got)
 			}
 		})

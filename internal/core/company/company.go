@@ -100,7 +100,7 @@ type Company struct {
 
 	lastOperation heapmap.Change // only for display; snapshots omit it
 
-	fieldsSum uint32      // the checksum of all fields above (guard.go)
+	fieldsSum uint64      // the checksum of all fields above (guard.go)
 	receipts  receiptTree // Merkle tree of the changes that have a receipt; large, so it has its own checksum
 }
 

@@ -17,12 +17,24 @@ import (
 func memoryOf[T any](p *T) []byte { return unsafe.Slice((*byte)(unsafe.Pointer(p)), unsafe.Sizeof(*p)) }
 
 // sumFields returns the checksum of the fields before Company.fieldsSum, such as the counters, the clock and the configuration.
-func (c *Company) sumFields() uint32 {
-	h := integrity.Hash(0).Bytes(memoryOf(c)[:unsafe.Offsetof(c.fieldsSum)]).Text(c.cfg.Cluster)
+// Every read computes it, so it is their XOR, which takes a third of the time of a CRC.
+func (c *Company) sumFields() uint64 {
+	h := integrity.Hash(0).Text(c.cfg.Cluster)
 	for _, gap := range c.live.lost {
 		h = h.Words(gap.Before, gap.Version)
 	}
-	return h.Sum()
+	fields := unsafe.Slice((*uint64)(unsafe.Pointer(c)), unsafe.Offsetof(c.fieldsSum)/8)
+	return uint64(h) ^ xorOf(fields)
+}
+
+func xorOf(words []uint64) (x uint64) {
+	for ; len(words) >= 4; words = words[4:] {
+		x ^= words[0] ^ words[1] ^ words[2] ^ words[3]
+	}
+	for _, w := range words {
+		x ^= w
+	}
+	return x
 }
 
 // CheckFields calls integrity.Fail if a field of the company itself is damaged. Scrub and the methods that change the company call it.

@@ -47,26 +47,6 @@ func (t *tree) checkBytes(p *page, i, at, n uint64) {
 	}
 }
 
-// pageCRC derives the CRC of page i from the checksums of its sectors.
-func (sums *pageSums) pageCRC(i uint64) (crc uint32) {
-	for k, sum := range sums {
-		sectorCRC := sectorSum(sum, i, uint64(k)*sectorBytes) // sectorSum is its own inverse
-		crc = carried[0][byte(crc)] ^ carried[1][byte(crc>>8)] ^ carried[2][byte(crc>>16)] ^ carried[3][crc>>24] ^ sectorCRC
-	}
-	return crc
-}
-
-// carried[k][b] is what byte k of a CRC, if it is b, contributes to the CRC once another sector has been appended. A CRC is linear, so
-// that does not depend on the sector's contents.
-var carried = func() (table [4][256]uint32) {
-	for k := range table {
-		for b := range table[k] {
-			table[k][b] = integrity.Extend(uint32(b)<<(8*k), zeros[:sectorBytes]) ^ zeroCRC
-		}
-	}
-	return table
-}()
-
 // address returns a pointer as a number. The garbage collector does not move what is on the heap.
 func address[T any](p *T) uint64 { return uint64(uintptr(unsafe.Pointer(p))) }
 

@@ -182,6 +182,28 @@ func TestZeroIsNotMisled(t *testing.T) {
 	}
 }
 
+// A write to a part of a sector keeps its checksum right if it was right, and wrong if it was wrong.
+func TestPartialWriteKeepsDamageVisible(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 4))
+	for range 2000 {
+		var s Store
+		put(&s, 0, bytes.Repeat([]byte{3}, sectorBytes))
+		n := 1 + random.Uint64N(sectorBytes-1)
+		at := random.Uint64N(sectorBytes - n + 1)
+		put(&s, at, bytes.Repeat([]byte{0x55}, int(n)))
+		if err := caught(func() { scrubAll(&s, 1) }); err != nil {
+			t.Fatalf("after a write of %d bytes at %d: %v", n, at, err)
+		}
+
+		flipped := random.Uint64N(sectorBytes)
+		s.Flip(flipped, random.IntN(8))
+		put(&s, at, bytes.Repeat([]byte{0xc1}, int(n)))
+		if caught(func() { scrubAll(&s, 1) }) == nil {
+			t.Fatalf("a write of %d bytes at %d has hidden a flip at %d", n, at, flipped)
+		}
+	}
+}
+
 func TestFlip(t *testing.T) {
 	for name, arena := range map[string]Arena{"heap": nil, "arena": newStrictArena()} {
 		s := New(0x5000_0000_0000, arena)

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"runtime"
 	"slices"
+	"unsafe"
 
 	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
@@ -33,7 +34,7 @@ type Store struct {
 	id      *byte    // a pointer that identifies this store in a Moment; nil until the first snapshot
 	retired uint64   // total pages copied or dropped while a snapshot might share them
 
-	staged [sectorBytes]byte // where a write assembles the next contents of a sector
+	staged [sectorBytes]byte // where a write assembles the bytes whose CRC it needs
 
 	changeTracker // for Changed (changes.go), which is independent of snapshots and of Since
 }
@@ -82,21 +83,19 @@ func (s *Store) writePage(i, at uint64, p []byte) {
 	s.update(i, at, p)
 }
 
-// update writes p at the offset at in page i, and updates the checksums. It computes those from a copy of each sector, and not from
-// the page, so that there is no instant at which a bit can flip in the page unnoticed (PAGESTORE5).
+// update writes p at the offset at in page i, and updates the checksums.
 func (s *Store) update(i, at uint64, p []byte) {
 	page, b := s.mutable(i, len(p) == size)
 	for from, rest := at, p; len(rest) > 0; {
-		in := from % sectorBytes
-		sector := from - in
-		if in > 0 || len(rest) < sectorBytes { // a part of the sector stays
-			copy(s.staged[:], b[sector:])
-			s.checkSector(page, i, sector, s.staged[:])
+		n := min(uint64(len(rest)), sectorBytes-from%sectorBytes)
+		sum := &page.sums[from/sectorBytes]
+		if n == sectorBytes {
+			copy(s.staged[:], rest) // the CRC would make the caller's slice escape to the heap
+			*sum = sectorSum(integrity.Sum(s.staged[:]), i, from)
+		} else {
+			*sum ^= s.sumChange(from, b[from:from+n], rest[:n])
 		}
-
-		n := copy(s.staged[in:], rest)
-		page.sums[sector/sectorBytes] = sectorSum(integrity.Sum(s.staged[:]), i, sector)
-		from, rest = from+uint64(n), rest[n:]
+		from, rest = from+n, rest[n:]
 	}
 	copy(b[at:], p)
 }
@@ -218,8 +217,8 @@ func (s *Store) extend(k uint64) {
 // mutable returns page i and its bytes for writing, and creates or copies it if necessary (PAGESTORE2). whole means that the caller
 // will overwrite the whole page. A copy keeps the checksums of the original, so any damage stays visible.
 //
-// The bytes are a slice and not a *data, to save a page fault. Slicing an array pointer reads from it as a nil check, and reading
-// new memory before writing it costs two page faults instead of one.
+// The bytes are a slice and not a *data, because slicing an array pointer reads from it as a nil check. That costs a cache miss, or
+// a second page fault if the memory is new.
 func (s *Store) mutable(i uint64, whole bool) (*page, []byte) {
 	s.markChanged(i) // for Changed (changes.go)
 	c, g := s.ownGroup(i)
@@ -228,7 +227,7 @@ func (s *Store) mutable(i uint64, whole bool) (*page, []byte) {
 		p = s.insert(c, g, i)
 	}
 	if g.own&bitOf(i) != 0 {
-		return p, p.data[:]
+		return p, unsafe.Slice((*byte)(unsafe.Pointer(p.data)), size)
 	}
 
 	g.own |= bitOf(i)
