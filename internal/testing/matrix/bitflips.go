@@ -59,7 +59,9 @@ func (r *run) flipIn(c *message.Company, what string, flip func(owner.Machine) b
 	}
 	r.await("wait for the repair", func(context.Context) error {
 		underRepair := func(x message.Repair) bool { return !x.Stage.Complete() }
-		if now := r.Replica(id, c.ID); now != nil && now.Withdrawal() != nil || slices.ContainsFunc(r.Repairs(id), underRepair) {
+		now := r.Replica(id, c.ID)
+		withdrawn := now != nil && now.Withdrawal() != nil
+		if withdrawn || slices.ContainsFunc(r.Repairs(id), underRepair) {
 			return errors.New("the replica is still damaged")
 		}
 		return nil

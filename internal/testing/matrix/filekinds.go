@@ -55,6 +55,7 @@ func FileKinds() []FileKind {
 		{Pattern: snapshot + "*.gbsnap", essential: true},
 		{Pattern: snapshot + "snapshot.metadata", essential: true},
 		{Pattern: snapshot + "dragonboat.snapshot.message", essential: true, afterCrash: true, Transient: true},
+		{Pattern: raft + "snapshot-part-*/snapshot-*/DELETED.dragonboat", Transient: true}, // what a removed replica leaves
 
 		{Pattern: "registers/LOCK"},
 		{Pattern: "registers/MANIFEST", essential: true},
