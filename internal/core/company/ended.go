@@ -26,9 +26,11 @@ type endedTxns struct {
 }
 
 func newEnded() endedTxns {
+	txnLess := func(a, b endedTxn) bool { return a.txn.Less(b.txn) }
+	older := func(a, b endedTxn) bool { return a.seq < b.seq }
 	return endedTxns{
-		byTxn: ordered.NewChecked(ofTransactions, func(a, b endedTxn) bool { return a.txn.Less(b.txn) }, endedTxn.checksum),
-		byAge: ordered.NewChecked(ofTransactions, func(a, b endedTxn) bool { return a.seq < b.seq }, endedTxn.checksum),
+		byTxn: ordered.NewChecked(ofTransactions, txnLess, endedTxn.checksum),
+		byAge: ordered.NewChecked(ofTransactions, older, endedTxn.checksum),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/internal/core/company/keytree"
 	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
 )
 
@@ -88,7 +89,10 @@ func flipAny[T any](candidates []T, seed uint64, flip func(T) (message.Addr, boo
 
 // flipByte flips a bit in one of the size bytes at start. A page that was never written takes no memory, so it tries each page.
 func (c *Company) flipByte(start message.Addr, size, seed uint64, bit int) (message.Addr, bool) {
-	for skipped := uint64(0); skipped < size; skipped += message.PageSize {
+	pages := (size + message.PageSize - 1) / message.PageSize
+	first := uint64(integrity.Hash(0).Word(seed).Sum()) // so that small seeds, which users type, reach every page too
+	for i := range pages {
+		skipped := (first + i) % pages * message.PageSize
 		a := start + message.Addr(skipped+seed%min(size-skipped, message.PageSize))
 		if c.pages.Flip(c.off(a), bit) {
 			return a, true

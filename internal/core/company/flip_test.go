@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"io"
 	"testing"
+
+	"dmalloc/message"
 )
 
 func TestEveryInjectedFlipIsFound(t *testing.T) {
@@ -46,5 +48,20 @@ func TestFlipPrefersBytes(t *testing.T) {
 	a = d.do(malloc(100)).Address
 	if what, at, _ := d.Flip(12345); what != string(FlipRecord) || at != a {
 		t.Errorf("flipped %s at %s, want the record of the unwritten allocation at %s", what, at, a)
+	}
+}
+
+func TestFlipReachesEveryPage(t *testing.T) {
+	const pages = 4
+	hit := map[message.Addr]bool{}
+	for seed := range uint64(40) {
+		d := &driver{Company: newTest(1)}
+		a := d.do(malloc(pages * message.PageSize)).Address
+		d.do(write(a, bytes.Repeat([]byte{1}, pages*message.PageSize)))
+		at, _ := d.FlipIn(FlipBytes, 8*seed)
+		hit[(at-a)/message.PageSize] = true
+	}
+	if len(hit) != pages {
+		t.Errorf("the flips have reached the pages %v, want all %d", hit, pages)
 	}
 }

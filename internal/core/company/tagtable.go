@@ -59,7 +59,7 @@ type tagTable struct {
 func newTagTable() tagTable {
 	return tagTable{
 		tags:    ordered.NewChecked(ofNames, func(a, b nameTag) bool { return a.At < b.At }, nameTag.checksum),
-		pending: ordered.NewChecked(ofNames, func(a, b pendingTag) bool { return a.Request.Less(b.Request) }, pendingTag.checksum),
+		pending: ordered.NewChecked(ofNames, pendingTagLess, pendingTag.checksum),
 		ended:   ordered.NewChecked(ofNames, func(a, b nameTag) bool { return a.ID < b.ID }, nameTag.checksum),
 	}
 }
@@ -181,3 +181,5 @@ func (t tagTable) Describe(addr func(uint32) message.Addr) string {
 	}
 	return string(b)
 }
+
+func pendingTagLess(a, b pendingTag) bool { return a.Request.Less(b.Request) }
