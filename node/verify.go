@@ -57,7 +57,7 @@ func answerVerify(n *Node, m *message.Message, reply func(*message.Message)) {
 	hash := func(ctx context.Context) (any, error) {
 		sums, err := r.Checksums(ctx, from, q.Level, maxWait, captured)
 		if message.CodeOf(err) == message.Retry { // only a replica that is under repair gives this code
-			err = message.Errorf(message.Retry, "not compared, because damage was found in its replica, which is being repaired (see `status`)")
+			err = message.Errorf(message.Retry, "not compared, because damage was found in its replica, which is not repaired yet (see `status`)")
 		}
 		return sums, err
 	}

@@ -157,7 +157,13 @@ func plannedFault(c drill.Command, role string, companies int) launcher.PlannedF
 	//   - Pick selects among equivalent nodes. Any number will do, so it is the victim's number.
 	//   - All makes a one-way partition cut the target's messages to all other nodes, and not to only one. The drill calls that
 	//     Rest.
-	p := launcher.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest, Seed: c.Seed}
+	p := launcher.PlannedFault{
+		Kind:    string(c.Kind()),
+		Company: target.Company,
+		Pick:    target.Victim,
+		All:     c.Rest,
+		Seed:    c.Seed,
+	}
 	switch target.Role {
 	case drill.Leader:
 		p.At = message.MonkeyLeaders

@@ -93,9 +93,12 @@ func printSalvage(r *salvage.Report, file string) error {
 	// The worst state of any part (a company, or the registers) selects the verdict.
 	verdicts := [...]string{
 		salvage.Complete: "it has every replicated write that was acknowledged",
-		salvage.Stale:    "it lacks any writes that reached only the other nodes",
+		salvage.Stale:    "it lacks any writes that reached only other nodes, or that follow damage in a log",
 		salvage.Missing:  "the missing parts are empty; if you have more data directories, add them with --data",
 	}
 	fmt.Fprintf(w, "saved %.8s to %s: %s; %s\n", r.ID, file, message.RoughSize(r.Bytes), verdicts[r.Worst()])
+	if r.Worst() != salvage.Complete {
+		fmt.Fprintln(w, "an earlier snapshot may have more of the data; `dmalloc snap ls --data DIR` lists them")
+	}
 	return w.Flush()
 }

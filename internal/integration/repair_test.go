@@ -191,7 +191,7 @@ func TestVerifySaysWhyADamagedOwnerWasNotCompared(t *testing.T) {
 
 		const all = false
 		v := ok(a.Heap().Verify(t.Context(), 1, all))(t)[0]
-		want := fmt.Sprintf("node %s: not compared, because damage was found in its replica, which is being repaired (see `status`)", damaged)
+		want := fmt.Sprintf("node %s: not compared, because damage was found in its replica, which is not repaired yet (see `status`)", damaged)
 		if v.Missing != want || len(v.Owners) != 2 {
 			t.Errorf("the result is %+v, want two equal owners and %q", v, want)
 		}

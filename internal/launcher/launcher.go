@@ -443,7 +443,9 @@ func (l *Launcher) awaitAll(
 		// markDone tolerates only dead nodes that have damaged files or are leaving.
 		if alive == 0 {
 			return message.Errorf(message.Corrupt,
-				"no node could be started, because the files of every node are corrupt or missing; restore the data directory from a backup")
+				"no node could be started, because the files of every node are corrupt or missing; "+
+					"keep the data directory, and start a new cluster with `dmalloc up --data NEW --restore FILE`, "+
+					"from a backup or from the file that `dmalloc snap save last FILE --data DIR` or `dmalloc snap salvage FILE --data DIR` writes")
 		}
 
 		doneBefore := len(done) - len(arrived)
