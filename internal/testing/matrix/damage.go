@@ -102,7 +102,9 @@ func (r *run) nodeWithFile(kind FileKind) (id message.NodeID) {
 		}
 		for _, id = range r.running() {
 			files := FilesByKind(r.Dir(id))
-			if len(files["receipts/*.sst"]) > 0 && (!kind.afterCrash || len(files[kind.Pattern]) > 0) {
+			// A node that has just been wiped can have fetched the receipts before it has a Raft snapshot.
+			hasCompacted := len(files["receipts/*.sst"]) > 0 && len(files[raftSnapshotFiles]) > 0
+			if hasCompacted && (!kind.afterCrash || len(files[kind.Pattern]) > 0) {
 				return nil
 			}
 		}

@@ -21,6 +21,9 @@ type FileKind struct {
 	Transient bool
 }
 
+// raftSnapshotFiles is the pattern of the files with the data of Raft snapshots.
+const raftSnapshotFiles = "raft/*/*/snapshot-part-*/snapshot-*/snapshot-*/*.gbsnap"
+
 // FileKinds lists every kind of file in a node's directory.
 func FileKinds() []FileKind {
 	const (
@@ -52,7 +55,7 @@ func FileKinds() []FileKind {
 		{Pattern: log + "MANIFEST-*", essential: true},
 		{Pattern: log + "*.log", essential: true},
 		{Pattern: log + "*.index", essential: true},
-		{Pattern: snapshot + "*.gbsnap", essential: true},
+		{Pattern: raftSnapshotFiles, essential: true},
 		{Pattern: snapshot + "snapshot.metadata", essential: true},
 		{Pattern: snapshot + "dragonboat.snapshot.message", essential: true, afterCrash: true, Transient: true},
 		{Pattern: raft + "snapshot-part-*/snapshot-*/DELETED.dragonboat", Transient: true}, // what a removed replica leaves
