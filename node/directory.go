@@ -95,11 +95,23 @@ func (n *Node) checkedDirectory() *sealedDirectory {
 	return s
 }
 
+// encodedDirectory is checkedDirectory for a caller that needs the JSON.
+func (n *Node) encodedDirectory() *sealedDirectory {
+	for {
+		if s := n.directory.encode(n.checkedDirectory()); s != nil {
+			return s
+		}
+	}
+}
+
 // checkDirectories repairs the copies of the directory that this node and its own clients have cached.
 func (n *Node) checkDirectories() {
-	d := n.checkedDirectory().value
+	s := n.checkedDirectory()
+	if time.Since(s.stored) >= encodeAfter {
+		n.directory.encode(s)
+	}
 	for _, h := range []*client.Heap{n.heap, n.nearHeap} {
-		if h.RepairDirectory(d) {
+		if h.RepairDirectory(s.value) {
 			n.cfg.Log.Error(integrity.DamagedCopy, "copy", "the directory of the node's own client", "action", "replaced it")
 		}
 	}
@@ -194,7 +206,7 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 	d := n.directory.Load()
 	a := m.Answer(message.Done, "")
 	if m.Epoch != d.Epoch || m.Epoch == 0 { // a caller that already has this epoch gets a reply without data
-		checked := n.checkedDirectory()
+		checked := n.encodedDirectory()
 		d, a.Data = checked.value, checked.json
 	}
 	a.Epoch = d.Epoch
@@ -226,7 +238,7 @@ func (n *Node) readDirectory(m *message.Message, reply func(*message.Message)) {
 			reply(m.Answer(message.Retry, "this node's replica of the directory has just gone out of service; try again"))
 			return
 		}
-		checked := n.checkedDirectory()
+		checked := n.encodedDirectory()
 		a.Epoch = checked.value.Epoch
 		a.Data = checked.json
 		reply(a)

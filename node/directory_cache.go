@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"dmalloc/internal/core/integrity"
 	"dmalloc/message"
@@ -12,21 +13,26 @@ import (
 // directoryCache holds the node's copy of the directory, which may stay unchanged for months. The copy has two forms, the value
 // that the node uses and the JSON that it serves, and each has a checksum. If a bit flips in one form, the other one repairs it.
 // That needs no other node, which would not send a directory of the same epoch anyway.
+//
+// Encoding is slow, and each new name changes the directory. So the JSON is made only when it is requested, or when the directory
+// has lasted for encodeAfter. Until then, damage to the value ends the node.
 type directoryCache struct {
 	current atomic.Pointer[sealedDirectory]
 }
 
-// sealedDirectory is a directory in both of its forms. It is immutable.
+const encodeAfter = time.Second
+
+// sealedDirectory is a directory with its checksums. It is immutable.
 type sealedDirectory struct {
 	value    *message.Directory
 	valueSum uint64
-	json     []byte
+	stored   time.Time
+	json     []byte // nil until it is encoded
 	jsonSum  uint32
 }
 
 func sealDirectory(d *message.Directory) *sealedDirectory {
-	encoded := message.JSON(d)
-	return &sealedDirectory{value: d, valueSum: integrity.DeepSum(d), json: encoded, jsonSum: integrity.Sum(encoded)}
+	return &sealedDirectory{value: d, valueSum: integrity.DeepSum(d), stored: time.Now()}
 }
 
 func (s *sealedDirectory) valueIntact() bool { return integrity.DeepSum(s.value) == s.valueSum }
@@ -50,7 +56,22 @@ func (c *directoryCache) CompareAndSwap(old, d *message.Directory) bool {
 	return s.value == old && c.current.CompareAndSwap(s, sealDirectory(d))
 }
 
-// checked returns the directory with both forms intact, and reports whether that has taken a repair.
+// encode returns s with its JSON, which the cache keeps if s is still current. It returns nil if the value is damaged.
+func (c *directoryCache) encode(s *sealedDirectory) *sealedDirectory {
+	if s.json != nil {
+		return s
+	}
+	encoded := *s
+	encoded.json = message.JSON(s.value)
+	encoded.jsonSum = integrity.Sum(encoded.json)
+	if !s.valueIntact() {
+		return nil
+	}
+	c.current.CompareAndSwap(s, &encoded)
+	return &encoded
+}
+
+// checked returns the directory with its forms intact, and reports whether that has taken a repair.
 func (c *directoryCache) checked(log *slog.Logger) (_ *sealedDirectory, repaired bool) {
 	for {
 		s := c.current.Load()
@@ -62,8 +83,8 @@ func (c *directoryCache) checked(log *slog.Logger) (_ *sealedDirectory, repaired
 		d := s.value
 		if !valueIntact {
 			d = new(message.Directory)
-			if !jsonIntact || json.Unmarshal(s.json, d) != nil {
-				panic("both forms of this node's copy of the directory are damaged; test the machine's memory")
+			if !jsonIntact || json.Unmarshal(s.json, d) != nil { // a missing JSON fails to decode
+				panic("this node's copy of the directory is damaged beyond repair; test the machine's memory")
 			}
 		}
 		if c.current.CompareAndSwap(s, sealDirectory(d)) {

@@ -23,7 +23,12 @@ func TestDamagedDirectoryIsRepaired(t *testing.T) {
 		}
 		time.Sleep(time.Minute) // until the cluster is idle
 		synctest.Wait()
-		want := bytes.Clone(served())
+		want := message.JSON(n.CachedDirectory())
+
+		n.CachedDirectory().Companies[1].Capacity ^= 1 // nobody has requested the JSON that repairs this
+		if got := served(); !bytes.Equal(got, want) {
+			t.Fatalf("after a flip in an idle node, it serves %s", got)
+		}
 
 		served()[20] ^= 1 // the reply shares its data with the cache
 		if got := served(); !bytes.Equal(got, want) {
@@ -35,7 +40,7 @@ func TestDamagedDirectoryIsRepaired(t *testing.T) {
 			t.Fatalf("after a flip in the value, the node serves %s", got)
 		}
 
-		time.Sleep(time.Second)
+		time.Sleep(10 * time.Second) // until the repaired copy has its JSON
 		synctest.Wait()
 		n.CachedDirectory().Companies[1].Capacity ^= 1
 		h.Wait("the repair of the node's copy", func() bool { return bytes.Equal(message.JSON(n.CachedDirectory()), want) })
