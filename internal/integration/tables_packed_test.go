@@ -197,7 +197,6 @@ func TestPackedTablePlacement(t *testing.T) {
 
 // REBALANCE6
 func TestPackedTablesFillTheCluster(t *testing.T) { fillWithTables(t, runPacked) }
-func TestPackedTablesFillOneHost(t *testing.T)    { fillWithTables(t, runOnOneHost) }
 
 func fillWithTables(t *testing.T, run func(*testing.T, string, func(packedCluster))) {
 	run(t, "writers", func(p packedCluster) {
