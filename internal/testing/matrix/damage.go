@@ -102,8 +102,8 @@ func (r *run) nodeWithFile(kind FileKind) (id message.NodeID) {
 		}
 		for _, id = range r.running() {
 			files := FilesByKind(r.Dir(id))
-			// A node that has just been wiped can have fetched the receipts before it has a Raft snapshot.
-			hasCompacted := len(files["receipts/*.sst"]) > 0 && len(files[raftSnapshotFiles]) > 0
+			// A node that has just been wiped has receipts and Raft snapshots from other nodes, before it compacts a log itself.
+			hasCompacted := len(files["receipts/*.sst"]) > 0 && len(files[ownSnapshotFiles]) > 0
 			if hasCompacted && (!kind.afterCrash || len(files[kind.Pattern]) > 0) {
 				return nil
 			}

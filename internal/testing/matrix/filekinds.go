@@ -21,8 +21,8 @@ type FileKind struct {
 	Transient bool
 }
 
-// raftSnapshotFiles is the pattern of the files with the data of Raft snapshots.
-const raftSnapshotFiles = "raft/*/*/snapshot-part-*/snapshot-*/snapshot-*/*.gbsnap"
+// ownSnapshotFiles matches a file that a Raft snapshot has only if the node has written it, and not received it.
+const ownSnapshotFiles = "raft/*/*/snapshot-part-*/snapshot-*/snapshot-*/snapshot.metadata"
 
 // FileKinds lists every kind of file in a node's directory.
 func FileKinds() []FileKind {
@@ -55,8 +55,8 @@ func FileKinds() []FileKind {
 		{Pattern: log + "MANIFEST-*", essential: true},
 		{Pattern: log + "*.log", essential: true},
 		{Pattern: log + "*.index", essential: true},
-		{Pattern: raftSnapshotFiles, essential: true},
-		{Pattern: snapshot + "snapshot.metadata", essential: true},
+		{Pattern: snapshot + "*.gbsnap", essential: true},
+		{Pattern: ownSnapshotFiles, essential: true},
 		{Pattern: snapshot + "dragonboat.snapshot.message", essential: true, afterCrash: true, Transient: true},
 		{Pattern: raft + "snapshot-part-*/snapshot-*/DELETED.dragonboat", Transient: true}, // what a removed replica leaves
 
