@@ -17,7 +17,7 @@ import (
 func memoryOf[T any](p *T) []byte { return unsafe.Slice((*byte)(unsafe.Pointer(p)), unsafe.Sizeof(*p)) }
 
 // sumFields returns the checksum of the fields before Company.fieldsSum, such as the counters, the clock and the configuration.
-// Every read computes it, so it is their XOR, which takes a third of the time of a CRC.
+// Every read computes it, so it is their XOR, which is faster than a CRC.
 func (c *Company) sumFields() uint64 {
 	h := integrity.Hash(0).Text(c.cfg.Cluster)
 	for _, gap := range c.live.lost {
