@@ -21,6 +21,8 @@ type Failover struct {
 	// WithoutLeader lists every company that has too few owners left to elect a leader, and those that had not elected one when
 	// the context ended.
 	WithoutLeader []message.CompanyID `json:"without_leader"`
+	// UnknownLeader lists the companies that may have elected a leader out of this client's reach.
+	UnknownLeader []message.CompanyID `json:"unknown_leader,omitempty"`
 }
 
 // Successor is the node that took over the leadership of a company.
@@ -66,6 +68,8 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 	//	is led by another node                (not polled)                  not reported
 	//	was led by node, under `raft hold`    empty                         WithoutLeader
 	//	was led by node, otherwise            the candidates, then node     TookOver, if there is a new term in time
+	//
+	// Without a new term, the company is reported as UnknownLeader if a candidate has never answered, and else as WithoutLeader.
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex // guards f
@@ -86,11 +90,14 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 				// because awaitSuccessor accepts the old term only from the last node.
 				owners = append(owners, node)
 			}
-			successor, ok := ac.awaitSuccessor(ctx, c.ID, term, owners)
+			successor, silent, ok := ac.awaitSuccessor(ctx, c.ID, term, owners)
+			isCandidate := func(n message.NodeID) bool { return n != node }
 
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
+			case !ok && slices.ContainsFunc(silent, isCandidate):
+				f.UnknownLeader = append(f.UnknownLeader, c.ID)
 			case !ok:
 				f.WithoutLeader = append(f.WithoutLeader, c.ID)
 			case successor.Node != node || successor.term > term: // otherwise the old leader is back in its old term
@@ -102,6 +109,7 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 
 	slices.SortFunc(f.TookOver, func(a, b Successor) int { return int(a.Company) - int(b.Company) })
 	slices.Sort(f.WithoutLeader)
+	slices.Sort(f.UnknownLeader)
 	return f, nil
 }
 
@@ -166,14 +174,15 @@ func (ac AdminClient) candidates(
 // be the last of the owners. Any other owner must report a later term. The old leader may also report the same term: it has then
 // come back before an election.
 //
-// The result is false if ctx ends first, and at once if owners is empty.
+// The result is false if ctx ends first, and at once if owners is empty. silent then lists the owners that have never answered.
 func (ac AdminClient) awaitSuccessor(
 	ctx context.Context, c message.CompanyID, term uint64, owners []message.NodeID,
-) (s Successor, ok bool) {
+) (s Successor, silent []message.NodeID, ok bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	found := make(chan Successor, len(owners))
+	answered := make([]bool, len(owners))
 	var wg sync.WaitGroup
 	for i, n := range owners {
 		minTerm := term + 1
@@ -185,6 +194,7 @@ func (ac AdminClient) awaitSuccessor(
 				m := message.New(message.WHOISLEADER)
 				m.Company = c
 				reply, err := ac.backend.Call(ctx, n, m, rpc.StatusWait)
+				answered[i] = answered[i] || err == nil
 				if err == nil && claimsLeadership(reply, n, minTerm) {
 					ac.backend.Leaders().Learn(c, n, reply.Term)
 					gapMS := int64(reply.Value) // the time for which the company had no leader
@@ -203,10 +213,15 @@ func (ac AdminClient) awaitSuccessor(
 	wg.Wait()
 	select {
 	case s = <-found:
-		return s, true
+		return s, nil, true
 	default:
-		return s, false
 	}
+	for i, n := range owners {
+		if !answered[i] {
+			silent = append(silent, n)
+		}
+	}
+	return s, silent, false
 }
 
 // claimsLeadership reports whether a reply to WHOISLEADER says that node leads the company, in minTerm or a later term.

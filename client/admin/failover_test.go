@@ -3,7 +3,9 @@ package admin_test
 import (
 	"context"
 	"errors"
+	"math"
 	"reflect"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -119,5 +121,27 @@ func TestLeadWaitsForTheNewTerm(t *testing.T) {
 	}
 	if l, _ := h.Leaders().Get(1); l.Node != 0 || l.Term != 4 {
 		t.Errorf("node %s leads in term %d", l.Node, l.Term)
+	}
+}
+
+// A company has no leader only if its owners say so. Those that the client cannot reach may have elected one.
+func TestFailoverOutOfReach(t *testing.T) {
+	both := []message.CompanyID{0, 1}
+	for name, c := range map[string]struct {
+		last             func(*message.Message) *message.Message
+		without, unknown []message.CompanyID
+	}{
+		"an owner is silent": {silent, nil, both},
+		"all owners answer":  {electedNode(2, 3, math.MaxInt32), both, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h, _ := open(t, fakeNodes{0: healthyNode(0, threeNodes()), 1: electedNode(1, 3, math.MaxInt32), 2: c.last})
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			f, err := h.Failover(ctx, 0, func(context.Context) error { return nil })
+			if err != nil || !slices.Equal(f.WithoutLeader, c.without) || !slices.Equal(f.UnknownLeader, c.unknown) {
+				t.Errorf("%s: %+v, %v", name, f, err)
+			}
+		})
 	}
 }

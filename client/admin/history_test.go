@@ -14,7 +14,7 @@ func TestFailoverFromHistory(t *testing.T) {
 		{Company: 2, Term: 1, Leader: 1, FromMS: 10, ToMS: 100},                                     // nobody yet
 		{Company: 3, Term: 1, Leader: 0, FromMS: 10}, {Company: 3, Term: 2, Leader: 1, FromMS: 200}, // after it was back
 	}
-	want := Failover{[]Successor{{0, 0, 40, 3}}, []message.CompanyID{2}}
+	want := Failover{TookOver: []Successor{{0, 0, 40, 3}}, WithoutLeader: []message.CompanyID{2}}
 	if got := failoverFromHistory(elections, 1, 100); !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}

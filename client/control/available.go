@@ -68,7 +68,15 @@ func whyBlocked(r health.Report, node message.NodeID) error {
 	i := slices.IndexFunc(r.Companies, func(c health.Company) bool {
 		return c.State == health.Unavailable && (c.ID == 0 || slices.Contains(c.Owners, node))
 	})
-	if i < 0 {
+	// Registers move only with a quorum of each shard. A node that is being added does not wait for them.
+	registersStuck := r.Registers.Moving && r.Registers.State == health.Unavailable && node != message.NoNode
+	switch {
+	case i >= 0:
+	case stuck == nil && registersStuck:
+		return message.Errorf(message.Unavailable,
+			"stopped waiting, because %d register shards have no quorum; the change continues once they have one; "+
+				"run `status` for advice, and `nodes` to see the node's state", r.Registers.Unavailable)
+	default:
 		return stuck
 	}
 

@@ -57,7 +57,7 @@ func describeFailover(f client.Failover) string {
 		words = append(words, fmt.Sprintf("node %s leads %s after %.2f s", x.Node, x.Company.Name(), float64(x.GapMS)/1000))
 	}
 	for _, c := range f.WithoutLeader {
-		words = append(words, c.Name()+" has no leader (run `status` to see how to restore it)")
+		words = append(words, "no new leader of "+c.Name()+" was seen (run `status` for details)")
 	}
 	if more := len(words) - maxFailoversShown; more > 0 {
 		words = append(words[:maxFailoversShown], fmt.Sprintf("%d more companies (run `leaders` to list them)", more))

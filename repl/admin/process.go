@@ -271,6 +271,9 @@ func takeDown(
 	r.Fields = append(r.Fields,
 		repl.Field{"took_over", format.NonNil(f.TookOver)},
 		repl.Field{"without_leader", format.NonNil(f.WithoutLeader)})
+	if len(f.UnknownLeader) > 0 {
+		r.Fields = append(r.Fields, repl.Field{"unknown_leader", f.UnknownLeader})
+	}
 	if duration > 0 {
 		r.Fields = append(r.Fields, repl.Field{"left_ms", duration.Milliseconds()})
 	}
@@ -284,6 +287,10 @@ func takeDown(
 		r.Text += noLeader(f.WithoutLeader) + "; `raft timeout NODE` starts an election\n"
 	} else if len(f.WithoutLeader) > 0 {
 		r.Text += noLeader(f.WithoutLeader) + "; run `status` to see what to repair\n"
+	}
+	if len(f.UnknownLeader) > 0 {
+		r.Text += "cannot tell who leads " + format.CompaniesText(f.UnknownLeader) +
+			", because some owners cannot be reached from here; run `status` for details\n"
 	}
 
 	// Warn if the nodes will be down for so long that their replicas move.
@@ -318,6 +325,12 @@ func failover(
 	slices.SortFunc(f.TookOver, func(a, b client.Successor) int { return int(a.Company) - int(b.Company) })
 	leaderless := append(f.WithoutLeader, others.WithoutLeader...)
 	f.WithoutLeader = slices.Compact(slices.Sorted(slices.Values(leaderless)))
+
+	// An inner call, for another of the nodes, may already know that such a company has lost its majority.
+	unknown := slices.DeleteFunc(append(f.UnknownLeader, others.UnknownLeader...), func(c message.CompanyID) bool {
+		return slices.Contains(f.WithoutLeader, c)
+	})
+	f.UnknownLeader = slices.Compact(slices.Sorted(slices.Values(unknown)))
 	return f, err
 }
 
