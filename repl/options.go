@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/term"
 
+	"golang.org/x/sys/unix"
+
 	"dmalloc/client"
 	"dmalloc/message"
 	"dmalloc/repl/internal/userfile"
@@ -135,7 +137,7 @@ func ReplacePrivateFile(name string, write func(io.Writer) error) error {
 }
 
 // DefaultHistory returns the history file of an interactive shell: DMALLOC_HISTORY, or dmalloc/history in the user's state
-// directory. It returns "" if there is no such directory.
+// directory. It returns "" for a user without a writable home, as in a container or under a service's account.
 func DefaultHistory() string {
 	if f := os.Getenv("DMALLOC_HISTORY"); f != "" {
 		return f
@@ -144,7 +146,7 @@ func DefaultHistory() string {
 		return filepath.Join(dir, "dmalloc", "history")
 	}
 	home, err := os.UserHomeDir()
-	if err != nil {
+	if err != nil || unix.Access(home, unix.W_OK) != nil {
 		return ""
 	}
 	return filepath.Join(home, ".local", "state", "dmalloc", "history")

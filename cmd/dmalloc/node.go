@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"dmalloc/internal/core/text"
 	"dmalloc/internal/daemon"
@@ -340,11 +341,12 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 	first := f.sources.json // the contents of the file, or nil
 	from := f.config
 	if first == nil {
-		var err error
 		from = "standard input"
-		first, err = lines.ReadBytes('\n')
-		if err != nil && len(first) == 0 {
-			return usage("read node configuration: %v; to run a node without a launcher, set --peers or --join", err)
+		if f.config != "" || !term.IsTerminal(int(os.Stdin.Fd())) { // a launcher uses a pipe
+			first, _ = lines.ReadBytes('\n')
+		}
+		if len(first) == 0 {
+			return usage("this node has no cluster: set --peers or --join (DMALLOC_PEERS or DMALLOC_JOIN), or start a whole cluster with a shell by running `dmalloc up -n 5` instead")
 		}
 	}
 

@@ -44,9 +44,19 @@ func refusedUser(err error) bool {
 	return errors.Is(err, auth.ErrOtherUser) || errors.Is(err, auth.ErrUnknownUser)
 }
 
+// autoToken is the value of --token-file that stands for the user's generated token.
+const autoToken = "auto"
+
 // tokenFileFor returns the token file of a cluster with these flags, or "" if it has none. Where the kernel does not identify Unix
 // users, a cluster without credentials gets the user's generated token, because it could otherwise admit only everybody or nobody.
 func tokenFileFor(given, certs string, insecure bool) (string, error) {
+	if given == autoToken {
+		path, err := auth.CreateUserToken()
+		if err != nil {
+			return "", usage("--token-file %s: cannot store the token: %v; set HOME to a writable directory, or name a token file", autoToken, err)
+		}
+		return path, nil
+	}
 	if given != "" || certs != "" || insecure || auth.IdentifiesUsers() {
 		return given, nil
 	}
@@ -73,8 +83,11 @@ func useTokenFile(cfg *launcher.Config, given string) (string, error) {
 
 // generatedTokenNotice tells the user about a token file that tokenFileFor has chosen.
 func generatedTokenNotice(path string) string {
-	return fmt.Sprintf("this system does not identify the Unix user of a connection, so HTTP clients need the token in %s; for Python, set %s to it",
-		path, tokenVariable)
+	text := fmt.Sprintf("HTTP clients need the token in %s; for Python, set %s to it", path, tokenVariable)
+	if !auth.IdentifiesUsers() {
+		text = "this system does not identify the Unix user of a connection, so " + text
+	}
+	return text
 }
 
 // readTokens reads the file of --token-file. tokens is what a node needs to check the tokens of its callers. full is the file's first

@@ -33,6 +33,8 @@ spec:
               value: dmalloc-0.$(DOMAIN):7000,dmalloc-1.$(DOMAIN):7000,dmalloc-2.$(DOMAIN):7000
             - name: DMALLOC_CERTS
               value: /etc/dmalloc/certs
+            - name: DMALLOC_DATA # this pod has no node, and `doctor` checks that the directory is writable
+              value: /tmp
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
