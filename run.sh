@@ -1,20 +1,19 @@
 #!/usr/bin/env bash
 # Builds dmalloc, starts N nodes on the hosts in ./hostfile, and opens the shell. N defaults to the number of nodes in
-# DOTFILE, or to 20 (5 with --learn). This script must work with the bash 3.2 of macOS.
+# DOTFILE or --data, and otherwise to one per slot, up to 20 (5 with --learn).
+# This script must work with the bash 3.2 of macOS.
 # Usage: ./run.sh [N] [DOTFILE] [options of dmalloc up]
 set -euo pipefail
 home=$(cd "$(dirname "${BASH_SOURCE[0]}")" >/dev/null && pwd) # files that are named on the command line are the caller's
-nodes=(-n 20)
-[[ " $* " != *" --learn "* ]] || nodes=()
+# Under mpirun or srun, only the first rank builds dmalloc, which then says what to type instead.
+[[ ${OMPI_COMM_WORLD_RANK:-${PMI_RANK:-${SLURM_PROCID:-0}}} == 0 ]] || exit 0
+nodes=()
 if [[ "${1:-}" =~ ^-?[0-9]+$ ]]; then
 	nodes=(-n "$1")
 	shift
-elif [[ -n "${1:-}" && "${1:0:1}" != - ]]; then
-	nodes=()
-	if [[ ! -e "$1" ]]; then
-		echo "run.sh: $1 is not a number of nodes or an existing DOT file; usage: ./run.sh [N] [DOTFILE]" >&2
-		exit 2
-	fi
+elif [[ -n "${1:-}" && "${1:0:1}" != - && ! -e "$1" ]]; then
+	echo "run.sh: $1 is not a number of nodes or an existing DOT file; usage: ./run.sh [N] [DOTFILE]" >&2
+	exit 2
 fi
 mkdir -p "$home/bin"
 ( # a subshell, so that dmalloc does not inherit the settings of the build

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"syscall"
 	"time"
 
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 	"dmalloc/repl/internal/history"
@@ -210,7 +210,7 @@ func RunAlone(ctx context.Context, o Options, f func(context.Context, *Shell) er
 		return ExitUsage
 	}
 
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP) // so that f can restore the terminal
+	ctx, stop := signal.NotifyContext(ctx, platform.StopSignals(os.Interrupt)...) // so that f can restore the terminal
 	defer stop()
 	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
 	defer s.closeFeatures()

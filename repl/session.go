@@ -8,9 +8,9 @@ import (
 	"os/signal"
 	"strings"
 	"sync/atomic"
-	"syscall"
 
 	"dmalloc/internal/core/plural"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 	"dmalloc/repl/internal/history"
@@ -18,7 +18,7 @@ import (
 
 // runTerminal is the interactive shell.
 func runTerminal(ctx context.Context, o Options) int {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP) // so that the terminal is restored first
+	ctx, stop := signal.NotifyContext(ctx, platform.StopSignals()...) // so that the terminal is restored first
 	defer stop()
 
 	past, historyErr := history.Load(o.History)

@@ -10,6 +10,7 @@ done <<-'END'
 	/usr/bin/git git
 	objdump binutils
 	ip iproute2
+	/usr/sbin/sshd openssh-server
 	dot graphviz
 	xdot xdot
 	man man-db

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,6 +18,7 @@ import (
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/lab/bench/rig"
 	"dmalloc/internal/launcher"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/repl"
 )
 
@@ -71,7 +71,7 @@ The rows of "--peers network" compare table puts and gets with etcd's, with TLS 
 ` + f.rowList(),
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+			ctx, stop := signal.NotifyContext(cmd.Context(), platform.StopSignals(os.Interrupt)...)
 			defer stop()
 			_ = os.Unsetenv(variableOf("certs")) // its child processes connect to clusters without certificates
 

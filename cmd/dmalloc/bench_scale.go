@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,6 +18,7 @@ import (
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/rig"
 	"dmalloc/internal/lab/bench/scale"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/repl"
 )
 
@@ -65,7 +65,7 @@ peak of the largest node. The command fails if a step fails, or if a request of 
 A heap needs about 6 times its size in memory and 16 times on disk, in $TMPDIR.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+			ctx, stop := signal.NotifyContext(cmd.Context(), platform.StopSignals(os.Interrupt)...)
 			defer stop()
 			_ = os.Unsetenv(variableOf("certs")) // its child processes connect to clusters without certificates
 			return f.run(ctx, os.Stdout)

@@ -1,17 +1,14 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,10 +18,10 @@ import (
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/server/snapshots"
 	"dmalloc/message"
+	"dmalloc/repl"
 )
 
 const (
-	hostTimeout      = 5 * time.Second  // time limit for reaching a host
 	maxParallelHosts = 8                // hosts tested concurrently
 	inspectTimeout   = 10 * time.Second // for reading the snapshots in the data directory
 	// anyPort is checked if the user names no port. Any port will do, because `up` finds free ones itself.
@@ -38,6 +35,7 @@ type doctorFlags struct {
 	data     string
 	hostfile string
 	agent    string
+	binary   string
 	connect  string
 	port     int
 	http     string
@@ -79,9 +77,10 @@ The checks leave no files behind. The exit status is 1 if any check fails.`,
 
 	fl := cmd.Flags()
 	fl.IntVarP(&f.nodes, "nodes", "n", launcher.DefaultNodes, "number of nodes that will run on this machine")
-	pathVar(fl, &f.data, "data", "", "data directory to check")
-	pathVar(fl, &f.hostfile, "hostfile", "", "check that the hosts in this file are reachable")
+	pathVar(fl, &f.data, "data", "", "data directory to check (default: $DMALLOC_DATA)")
+	pathVar(fl, &f.hostfile, "hostfile", "", "check that dmalloc can be started on the hosts in this file")
 	fl.StringVar(&f.agent, "agent", launcher.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
+	fl.StringVar(&f.binary, "remote-binary", "", remoteBinaryUsage)
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	fl.StringVar(&f.connect, "connect", "", "also check the running cluster that has a node at this HOST:PORT (default: $DMALLOC_CONNECT)")
 	fl.IntVar(&f.port, "port", 0, "message port of node 0; node i listens on PORT+i")
@@ -105,6 +104,8 @@ func (f *doctorFlags) facts(ctx context.Context, nodesGiven bool) (facts doctor.
 		return facts, usage("--agent is empty; specify a remote shell, such as ssh")
 	}
 
+	f.data = cmp.Or(f.data, strings.TrimSpace(os.Getenv(variableOf("data")))) // where `dmalloc node` would store its files
+
 	// Without -n, the number of nodes on this machine comes from the cluster in --data, or else from --hostfile, or else from
 	// the cluster at --connect.
 	if f.hostfile != "" {
@@ -112,10 +113,10 @@ func (f *doctorFlags) facts(ctx context.Context, nodesGiven bool) (facts doctor.
 		if err != nil {
 			facts.HostErr = err.Error()
 		}
-		if here := slotsHere(all); !nodesGiven && here > 0 {
-			f.nodes = min(here, f.nodes) // as `up` does: one node per slot, up to the default number
+		if !nodesGiven && err == nil {
+			f.nodes = min(max(slotsHere(all), 1), f.nodes) // as `up` does: one node per slot, up to the default number
 		}
-		facts.Hosts = checkHosts(ctx, f.agent, all)
+		facts.Hosts = checkHosts(ctx, launcher.Config{RemoteShell: f.agent, RemoteBinary: f.binary}, all)
 	}
 
 	facts.Nodes = f.nodes
@@ -182,8 +183,8 @@ func slotsHere(hosts []launcher.Host) (slots int) {
 	return slots
 }
 
-// checkHosts tests each remote host by running `true` on it through the remote shell.
-func checkHosts(ctx context.Context, agent string, hosts []launcher.Host) []doctor.Host {
+// checkHosts tests each remote host by starting a host agent there, as `up` does.
+func checkHosts(ctx context.Context, cfg launcher.Config, hosts []launcher.Host) []doctor.Host {
 	out := make([]doctor.Host, len(hosts))
 	slots := make(chan struct{}, maxParallelHosts) // a semaphore, unrelated to the slots of a hostfile
 	var tasks sync.WaitGroup
@@ -195,38 +196,13 @@ func checkHosts(ctx context.Context, agent string, hosts []launcher.Host) []doct
 		tasks.Go(func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			if err := runAgent(ctx, agent, h.Name); err != nil {
+			if err := launcher.TryHost(ctx, cfg, h.Name); err != nil {
 				out[i].Err = err.Error()
 			}
 		})
 	}
 	tasks.Wait()
 	return out
-}
-
-// runAgent runs `true` on a host through the remote shell.
-func runAgent(ctx context.Context, agent, host string) error {
-	ctx, cancel := context.WithTimeout(ctx, hostTimeout)
-	defer cancel()
-	words := append(strings.Fields(agent), launcher.Login(host), "true")
-	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // an agent without a terminal cannot ask for a password
-	cmd.WaitDelay = time.Second                          // do not wait long for a child of the agent that keeps standard error open
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-
-	err := cmd.Run()
-	if err == nil {
-		return nil
-	}
-
-	if ctx.Err() != nil {
-		return fmt.Errorf("%s did not respond within %v", words[0], hostTimeout)
-	}
-	if last := strings.TrimSpace(stderr.String()); last != "" {
-		err = errors.New(message.Quote(last))
-	}
-	return fmt.Errorf("%s: %w", words[0], err)
 }
 
 // askCluster queries the status of a running cluster. dir has the certificates, if any are needed. A failure is one of the
@@ -300,7 +276,7 @@ func printFindings(all []doctor.Finding, output string) error {
 		}{"doctor", worst != doctor.Fail, worst, all})
 	}
 	for _, x := range all {
-		fmt.Printf("%-4s  %-10s %s\n", x.Level, x.Check, x.Says)
+		fmt.Printf("%-4s  %-10s %s\n", x.Level, x.Check, repl.Escape(x.Says)) // it may quote a remote shell
 		if x.Do != "" {
 			fmt.Printf("%17s%s\n", "", x.Do)
 		}

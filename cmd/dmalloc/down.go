@@ -68,7 +68,15 @@ func stopCluster(ctx context.Context, dir string) (outcome string, err error) {
 	if err := checkStopped(dir); err != nil {
 		return "", err
 	}
-	return "the cluster in " + dir + " is not running", nil
+	return describeStopped(dir), nil
+}
+
+// describeStopped describes a cluster that has no launcher. Only its nodes on this machine are known to have stopped.
+func describeStopped(dir string) string {
+	if launcher.HasRemoteHosts(dir) {
+		return "the launcher of the cluster in " + dir + " is not running (after a power failure here, nodes on other hosts run until they notice that)"
+	}
+	return "the cluster in " + dir + " is not running"
 }
 
 // checkStopped examines a data directory in which no launcher has announced itself. It returns nil if the directory holds a stopped

@@ -8,7 +8,6 @@ import (
 	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +17,7 @@ import (
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/launcher"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/drills"
@@ -135,7 +135,7 @@ func (f *drillFlags) run(cmd *cobra.Command, args []string) error {
 		spreadAllData(&cfg)
 	}
 
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	ctx, stop := signal.NotifyContext(cmd.Context(), platform.StopSignals(os.Interrupt)...)
 	defer stop()
 	s.tokenFile = f.up.tokens
 	c, err := startCluster(ctx, cfg, f.up.quiet)
@@ -181,9 +181,8 @@ func (f *drillFlags) setClusterDefaults() {
 // their data anyway. A user's program would otherwise keep its data in one company, which most faults would miss.
 func spreadAllData(cfg *launcher.Config) {
 	if cfg.Data == "" && cfg.Companies == 0 {
-		nodes := cmp.Or(cfg.Nodes, launcher.DefaultNodes)
 		memory := cmp.Or(cfg.Memory, launcher.DefaultMemory)
-		cfg.Companies = ring.Companies(nodes, memory)
+		cfg.Companies = ring.Companies(cfg.NewNodes(), memory)
 	}
 }
 

@@ -27,7 +27,7 @@
 //     ones the user has set, and check validates them.
 //   - tell prints a message for the user to standard error. Standard output is for results. launcherNotices prints the messages
 //     that may arrive while a shell is running.
-//   - startCluster (up.go) starts a cluster, and makes this process its launcher. attach (shell.go) and the type target
+//   - startCluster (cluster.go) starts a cluster, and makes this process its launcher. attach (shell.go) and the type target
 //     (target.go) connect to a cluster that is already running. attach returns the connection, the cluster's launcher or nil,
 //     and the options for further connections.
 //   - variableOf returns the environment variable of a flag, such as DMALLOC_CERTS for --certs.
@@ -164,6 +164,10 @@ func main() { os.Exit(run(os.Args[1:])) }
 // run is main without the exit, for tests.
 func run(args []string) int {
 	cmd := root()
+	if rank, ranks, found := mpiRank(os.Getenv); found && mayStartCluster(cmd, args) {
+		return refuseRanks(rank, ranks)
+	}
+
 	cmd.SetArgs(args)
 	executed, err := cmd.ExecuteC()
 	if err == nil {

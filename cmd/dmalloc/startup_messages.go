@@ -8,13 +8,104 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/lesson"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/daemon"
 	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
+
+// announce prints the warnings and the summary of a cluster whose start began at begin. existed is false for a new cluster.
+func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, existed bool, begin time.Time) {
+	d := c.launcher.Directory() // the launcher's own copy, whereas currentDirectory asks the nodes
+	for _, text := range startupWarnings(ctx, c.heap, d, cfg.Hosts) {
+		cfg.Notice(text)
+	}
+	memory := d.Memory(d.Present()[0].ID)
+	memoryWarning := daemon.MemoryWarning(os.DirFS("/"), memory, cfg.Spill)
+	if memoryWarning != "" && len(cfg.Hosts) == 0 { // it describes only this machine
+		cfg.Notice(memoryWarning)
+	}
+
+	// d has only the companies with which the cluster was created. The first company is the directory.
+	companies := currentDirectory(ctx, c.heap).Companies[1:]
+	each := ""
+	if len(companies) > 1 {
+		each = " each"
+	}
+	scheme := "http"
+	if c.opts.Certs != nil {
+		scheme = "https"
+	}
+	http := fmt.Sprintf("HTTP at %s://%s%s; ", scheme, entryNode(d).HTTP, onlyOnItsHost(entryNode(d)))
+	// up sets DefaultPorts if it is interactive, and Restart with --detach. An interactive shell's banner shows the URL instead.
+	if interactive := cfg.DefaultPorts && !cfg.Restart; interactive {
+		http = ""
+	}
+	tell("%s, %s of %s with %s%s, up in %.1f s; %s%s",
+		plural.Count(len(d.Present()), "node"),
+		plural.Count(len(companies), "company"),
+		describeCapacities(companies),
+		plural.Count(len(companies[0].Owners), "owner"), each,
+		time.Since(begin).Seconds(), http, describeStorage(cfg, existed))
+
+	if s := d.Settings; s.Learn {
+		heartbeat := time.Duration(s.Heartbeat*s.Tick) * time.Millisecond
+		tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v",
+			heartbeat, s.ElectionTimeout(), 2*s.ElectionTimeout())
+		if s.Nodes == lesson.Nodes {
+			tell("type `lesson 1` to start the guided lessons on Raft; `lesson` lists them")
+		} else {
+			tell("for the guided lessons on Raft, start a cluster of %d nodes with --learn", lesson.Nodes)
+		}
+	}
+
+	replicas := currentDirectory(ctx, c.heap).Registers.Replicas
+	if cfg.RegisterReplicas != 0 && replicas < launcher.DefaultRegisters { // the user has asked for fewer than 3
+		tell("%s", fewReplicas(replicas))
+	} else if d.Settings.Signed {
+		tell("registers are signed: each has %d replicas, of which %d may be Byzantine or down", replicas, signed.MaxFaulty(replicas))
+	}
+}
+
+// fewReplicas returns the warning for registers with only one or two replicas.
+func fewReplicas(r int) string {
+	if r == 1 {
+		return "each register has 1 replica: it is unavailable while its node is down, and is lost if that node's disk fails"
+	}
+	return "each register has 2 replicas: it is unavailable while either node is down; use 3 replicas to tolerate one failure"
+}
+
+// describeStorage describes where the data is stored. It points out a new cluster, in case the user misspelled an existing directory.
+func describeStorage(cfg launcher.Config, existed bool) string {
+	switch {
+	case cfg.Data == "":
+		return "data is deleted on exit (use --data DIR to keep it)"
+	case existed:
+		return "data is stored in " + cfg.Data
+	}
+	return "data is stored in " + cfg.Data + " (new cluster)"
+}
+
+// describeCapacities returns the capacity of the companies, or its range if they differ.
+func describeCapacities(companies []message.Company) string {
+	least := companies[0].Capacity
+	most := companies[0].Capacity
+	for _, c := range companies {
+		least = min(least, c.Capacity)
+		most = max(most, c.Capacity)
+	}
+	if least == most {
+		return message.RoughSize(most)
+	}
+	return message.RoughSize(least) + " to " + message.RoughSize(most)
+}
 
 // startupWarnings returns the warnings to print before a cluster is reported as up: the problems that `status` finds, and unused hosts.
 func startupWarnings(
@@ -71,6 +162,14 @@ func pageAddress(http string, cfg launcher.Config) string {
 		return "http://" + http + "/"
 	}
 	return "https://" + http + "/ (the browser needs a certificate: run `dmalloc certs " + cfg.Certs + " --browser`)"
+}
+
+// onlyOnItsHost returns a remark if a node's HTTP address is the loopback address of another machine, and otherwise "".
+func onlyOnItsHost(n message.Node) string {
+	if (launcher.Host{Name: n.Host}).Local() || launcher.Loopback(n.HTTP) != nil {
+		return ""
+	}
+	return " (only on host " + n.Host + "; --http 0.0.0.0:8000 opens it to other machines)"
 }
 
 // programName returns the command name or path that runs this program in the user's shell.

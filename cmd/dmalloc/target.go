@@ -171,6 +171,9 @@ func explainNotRunning(dir string) error {
 	if err := checkStopped(dir); err != nil {
 		return message.Errorf(message.Unavailable, "%v", err)
 	}
-	return message.Errorf(message.Unavailable,
-		"the cluster in %s is not running; start it with `dmalloc up --detach --data %s`", dir, shellWord(dir))
+	start := "dmalloc up --detach --data " + shellWord(dir)
+	if launcher.HasRemoteHosts(dir) {
+		start += " --hostfile FILE"
+	}
+	return message.Errorf(message.Unavailable, "%s; start it with `%s`", describeStopped(dir), start)
 }

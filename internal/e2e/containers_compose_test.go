@@ -5,9 +5,11 @@ package e2e
 import (
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -21,11 +23,49 @@ func TestCompose(t *testing.T) {
 		d := newDeployment(s, "compose.yaml")
 		d.engine = d.docker
 		d.install("Docker Compose")
+		node := d.containers[0]
+		expect(t, node.exec("dmalloc", "doctor"), exitOK, "/var/lib/dmalloc is writable")
+		t.Run("shell", func(t *testing.T) {
+			if banner := runInTerminal(t, node.exec("dmalloc", "shell")).banner; strings.Contains(banner, "history") {
+				t.Errorf("a shell begins with:\n%s", banner)
+			}
+		})
+
 		d.exercise()
 		d.followRenewal("Renew the containers' certificates")
 		d.followUpdate("Update the containers")
 		d.followRestore("Restore the containers")
 		d.followSalvage("Salvage the containers", "Restore the containers")
+	})
+}
+
+// The manual's line for trying the image gives a shell, and a page that needs the printed token.
+func TestDockerRun(t *testing.T) {
+	inSite(t, func(s *site) {
+		d := newDeployment(s)
+		c := &container{deployment: d, on: d.newRoot()}
+		inside := func(args []string) *exec.Cmd { return commandOf(c.on.enter(), c.confined(), d.image.entrypoint, args) }
+		expect(t, inside(d.image.cmd), exitUsage, "`dmalloc up -n 5`")
+
+		line := d.procedure("Try dmalloc in a container")[0].Text()
+		args, found := strings.CutPrefix(line, "docker run --rm -it -p 127.0.0.1:8000-8004:8000-8004 dmalloc ")
+		if !found {
+			t.Fatalf("the test does not implement %s", line)
+		}
+		banner := runInTerminal(t, inside(strings.Fields(args))).banner
+		page := regexp.MustCompile(`http://localhost:8000/#token=(\w+)`).FindStringSubmatch(banner)
+		if page == nil || strings.Contains(banner, "history") {
+			t.Fatalf("the shell begins with:\n%s", banner)
+		}
+
+		for port := 8000; port <= 8004; port++ { // a published port leads to the container's own address
+			for token, want := range map[string]int{page[1]: http.StatusOK, "": http.StatusUnauthorized} {
+				status, body, err := request(t, "GET", fmt.Sprintf("http://%s:%d/v1/nodes", c.on.ip, port), "", token, nil)
+				if status != want {
+					t.Errorf("port %d with the token %q: %d %s (%v)", port, token, status, body, err)
+				}
+			}
+		}
 	})
 }
 

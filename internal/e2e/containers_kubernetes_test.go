@@ -27,6 +27,7 @@ type kubernetes struct {
 	set       kubernetesObject  // the StatefulSet, as it was last applied
 	secrets   map[string]string // the directory from which each was created
 	rescue    *container        // the pod of kubernetes-rescue.yaml
+	doomed    string            // a claim whose deletion waits for that of its pod
 	lastFirst bool              // new pods join one by one, in descending order, so that their node IDs are swapped
 }
 
@@ -55,6 +56,8 @@ func TestKubernetes(t *testing.T) {
 		k.follow("Collect diagnostics")
 		k.run("tar -tzf sysdump.tar.gz")
 		k.exercise()
+		k.follow("Replace a lost volume")
+		k.named("dmalloc-1").on.awaitLog("new incarnation")
 		k.followRenewal("Renew the pods' certificates")
 		k.followUpdate("Update the pods")
 		k.followRestore("Restore the pods")
@@ -129,11 +132,17 @@ func (k *kubernetes) kubectl(args []string) (script string) {
 	case strings.HasPrefix(line, "delete pod "):
 		i := slices.Index(k.containers, k.named(args[2]))
 		k.down(syscall.SIGTERM, k.containers[i])
+		if k.doomed == "data-"+args[2] {
+			k.sh(`rm -r "$1"`, filepath.Join(k.work, k.doomed))
+			k.doomed = ""
+		}
 		k.containers[i] = k.newNodePod(i)
 		k.start(k.containers[i])
 	case strings.HasPrefix(line, "delete statefulset dmalloc --cascade=foreground"):
 		k.down(syscall.SIGTERM, k.containers...)
 		k.containers = nil
+	case strings.HasPrefix(line, "delete pvc --wait=false "):
+		k.doomed = args[3]
 	case strings.HasPrefix(line, "delete pvc "):
 		for _, claim := range slices.DeleteFunc(args[2:], func(arg string) bool { return arg == "--ignore-not-found" }) {
 			k.deleteClaim(claim)

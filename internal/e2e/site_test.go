@@ -137,6 +137,7 @@ type server struct {
 	*site
 	name, root string
 	ip, link   string // link names both the network namespace and its port on the bridge
+	mac        string
 
 	daemon *exec.Cmd
 	exited chan struct{} // closed when daemon has exited
@@ -188,13 +189,19 @@ func (v *server) renumber() {
 	v.mu.Lock()
 	v.addresses++
 	v.ip, v.link = fmt.Sprint("10.78.0.", 100+v.addresses), fmt.Sprint("net", v.addresses)
+	v.mac = fmt.Sprintf("02:00:00:00:01:%02x", v.addresses)
 	v.mu.Unlock()
+	v.addNetwork()
+}
+
+// addNetwork creates the server's network namespace, and attaches it to the bridge.
+func (v *server) addNetwork() {
 	v.sh(`ip netns add $1
-		ip link add $1 type veth peer name eth0 netns $1
+		ip link add $1 type veth peer name eth0 address $3 netns $1
 		ip link set $1 master br0 up
 		ip -n $1 address add $2/24 dev eth0
 		ip -n $1 link set eth0 up
-		ip -n $1 link set lo up`, v.link, v.ip)
+		ip -n $1 link set lo up`, v.link, v.ip, v.mac)
 }
 
 // connect attaches the server to the bridge, or cuts it off so that its packets are silently lost.

@@ -84,6 +84,11 @@ func openTerminal(t *testing.T, arguments []string) *shellTerminal {
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir, "XDG_CONFIG_HOME="+dir, "DMALLOC_HISTORY="+dir+"/history",
 		"PATH="+dir+":"+os.Getenv("PATH"), "TERM=xterm", "NO_COLOR=1", "PAGER=echo this output needs the pager")
+	return runInTerminal(t, cmd)
+}
+
+// runInTerminal starts a command that opens a shell, and waits for the prompt.
+func runInTerminal(t *testing.T, cmd *exec.Cmd) *shellTerminal {
 	tty, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: 24, Cols: 500}) // wide, so that a masked note is one line
 	if err != nil {
 		t.Fatal(err)

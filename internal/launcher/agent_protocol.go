@@ -23,6 +23,7 @@ const (
 	opMachine  = "machine" // simulate for a node's mapd that Signal was sent to its whole machine
 	opPlace    = "place"   // return the local Address from which this host reaches one of the hosts in To
 	opReach    = "reach"   // connect to each address in To; returns Failures
+	opPing     = "ping"    // do nothing (ping.go)
 )
 
 // agentRequest is a line from the launcher to a host agent. A field's comment begins with the operations that use the field, by
@@ -34,7 +35,8 @@ type agentRequest struct {
 	Run     uint64         `json:"run,omitempty"` // identifies one process of the node; reports repeat it
 	Dir     string         `json:"dir,omitempty"`
 	Host    string         `json:"host,omitempty"`    // home: the launcher's name for this host
-	Temp    bool           `json:"temp,omitempty"`    // home: remove Dir on exit
+	Temp    bool           `json:"temp,omitempty"`    // home: the cluster is temporary, so Dir is removed with it
+	Remote  bool           `json:"remote,omitempty"`  // home: the launcher is on another machine
 	Fresh   bool           `json:"fresh,omitempty"`   // home: move aside what an unfinished restore has left
 	Kept    bool           `json:"kept,omitempty"`    // start: Dir must already hold the node's files
 	Args    []string       `json:"args,omitempty"`    // start: the command-line arguments
@@ -49,8 +51,9 @@ type agentRequest struct {
 // The events that a host agent reports.
 const (
 	eventHello  = "hello"  // the first line; Version must match the launcher's, and Address is where ssh connected
+	eventPing   = "ping"   // the host agent still runs (ping.go)
 	eventLine   = "line"   // a node printed Line
-	eventExited = "exited" // a node's process has exited: Text is its status, and Last the end of its error output
+	eventExited = "exited" // a node's process has exited: Text is its status, and Last what its error output says about that
 )
 
 // agentReport is a line from a host agent to the launcher: a reply or an event.
@@ -75,7 +78,7 @@ type agentReport struct {
 }
 
 // agentProtocolVersion must change whenever the meaning of requests or reports does, or of the lines that they carry.
-const agentProtocolVersion = 6
+const agentProtocolVersion = 7
 
 // err returns the error that a reply carries, or nil if the request succeeded.
 func (r *agentReport) err() error {

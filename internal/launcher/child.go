@@ -6,19 +6,16 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strings"
 	"sync"
+	"syscall"
 
 	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-const (
-	maxTailBytes = 4 << 10  // how much of a process's error output is kept
-	maxNodeLine  = 64 << 10 // longer lines of a node's output are split
-	maxTailLines = 12       // how many lines of the error output are reported
-)
+// maxNodeLine is the length at which a line of a node's output is split.
+const maxNodeLine = 64 << 10
 
 // start creates a node's directory if necessary, and starts the node in it.
 func (h *hostAgent) start(req agentRequest) (agentReport, error) {
@@ -68,7 +65,9 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	started := make(chan error, 1)
 	// The kernel kills the node when the thread that started it exits. So start it on the spawner's thread, which outlives it.
 	h.spawn <- func() { started <- c.cmd.Start() }
-	if err := <-started; err != nil {
+	if err := <-started; errors.Is(err, syscall.EAGAIN) {
+		return agentReport{}, message.Errorf(message.Busy, "cannot start node %s: %v; %s", req.Node, err, threadLimitAdvice)
+	} else if err != nil {
 		return agentReport{}, message.Errorf(message.Busy, "cannot start node %s: %v", req.Node, err)
 	}
 
@@ -244,29 +243,4 @@ func (s *lineSplitter) Write(b []byte) (int, error) {
 		}
 	}
 	return n, nil
-}
-
-// tail is a writer that keeps only the last maxTailBytes bytes.
-type tail struct {
-	mu   sync.Mutex
-	text []byte
-}
-
-func (t *tail) Write(b []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.text = append(t.text, b[max(0, len(b)-maxTailBytes):]...)
-	if over := len(t.text) - maxTailBytes; over > 0 {
-		t.text = append(t.text[:0], t.text[over:]...)
-	}
-	return len(b), nil
-}
-
-// String returns the last maxTailLines lines.
-func (t *tail) String() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	text := strings.ToValidUTF8(strings.TrimSpace(string(t.text)), "?")
-	all := strings.Split(text, "\n")
-	return strings.Join(all[max(0, len(all)-maxTailLines):], "\n")
 }

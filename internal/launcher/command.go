@@ -171,29 +171,31 @@ func (l *Launcher) changeRunState(
 // Revive restarts a dead node and waits until it has caught up. With wipe, the node's files are moved aside, and it returns as a
 // new incarnation that copies all its data from other nodes. If ctx ends first, the node continues to start. progress may be nil.
 //
-// It claims the node, completes any wipe (prepareRevive), starts the process (relaunch), and waits. l.mu is not held between
-// those steps, so the node may be killed or revived again meanwhile. Each start of a node is a run, and gets a new number in
-// m.run. If that number has changed, another call has taken over the node, and this one must leave its state alone.
+// It reaches the host, claims the node, completes any wipe (prepareRevive), starts the process (relaunch), and waits. l.mu is not
+// held between those steps, so the node may be killed or revived again meanwhile. Each start of a node is a run, and gets a new
+// number in m.run. If that number has changed, another call has taken over the node, and this one must leave its state alone.
 func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, progress func(string)) error {
 	if progress == nil {
 		progress = func(string) {}
 	}
-	if wipe {
-		if err := l.checkWipe(ctx, id); err != nil {
-			return err
-		}
+
+	// The node stays dead while the launcher waits for its host, which may be down.
+	l.mu.Lock()
+	m, err := l.revivable(id)
+	l.mu.Unlock()
+	if err == nil {
+		err = l.reachHost(ctx, m.host)
+	}
+	if err == nil && wipe {
+		err = l.checkWipe(ctx, id)
+	}
+	if err != nil {
+		return err
 	}
 
 	// Claim the node, by making it Starting under a new run number.
 	l.mu.Lock()
-	m, err := l.member(id)
-	if err == nil {
-		err = m.revivable()
-	}
-	if err == nil {
-		err = l.errIfClosing(l.closing)
-	}
-	if err != nil {
+	if _, err := l.revivable(id); err != nil {
 		l.mu.Unlock()
 		return err
 	}
@@ -240,21 +242,25 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 	return l.awaitCopies(ctx, id, progress) // a node without files must also fetch its data from the others
 }
 
-// revivable returns an error unless the node is dead. Launcher.mu is held.
-func (m *member) revivable() error {
+// revivable returns the node, or an error unless it is dead and may start. l.mu is held.
+func (l *Launcher) revivable(id message.NodeID) (*member, error) {
+	m, err := l.member(id)
 	switch {
+	case err != nil:
 	case m.killing:
-		return message.Errorf(message.AlreadyAlive, "node %s is being killed; try again once it has exited", m.id)
+		err = message.Errorf(message.AlreadyAlive, "node %s is being killed; try again once it has exited", id)
 	case m.state == Paused:
-		return message.Errorf(message.InvalidArgument, "node %s is paused, not dead; run `resume %s` to continue it", m.id, m.id)
+		err = message.Errorf(message.InvalidArgument, "node %s is paused, not dead; run `resume %s` to continue it", id, id)
 	case m.state != Dead:
-		return message.Errorf(message.AlreadyAlive, "node %s is already %s", m.id, m.state)
+		err = message.Errorf(message.AlreadyAlive, "node %s is already %s", id, m.state)
+	default:
+		err = l.errIfClosing(l.closing)
 	}
-	return nil
+	return m, err
 }
 
-// prepareRevive makes sure that the node's host agent runs. If the node is being wiped or has lost its files, it also registers
-// the new incarnation in the directory, and returns fresh = true: the node starts without files.
+// prepareRevive registers a new incarnation in the directory if the node is being wiped or has lost its files. It then returns
+// fresh = true: the node starts without files.
 //
 // A wipe has four steps, whose order LAUNCHER4 requires:
 //
@@ -273,16 +279,10 @@ func (l *Launcher) prepareRevive(
 	progress func(string),
 ) (fresh bool, err error) {
 	l.mu.Lock()
-	a := l.agents[m.host]
+	a, err := l.agentOf(m.host)
 	l.mu.Unlock()
-	if a == nil {
-		// Take agentStartMu only when necessary, because an attempt to reach another host may hold it for a long time.
-		l.agentStartMu.Lock()
-		a, err = l.ensureAgent(ctx, m.host)
-		l.agentStartMu.Unlock()
-		if err != nil {
-			return false, err
-		}
+	if err != nil {
+		return false, err
 	}
 
 	// Step 1. The directory may know a later incarnation than the launcher does, so the next one must exceed both.

@@ -147,7 +147,7 @@ type Progress struct {
 	Node  message.NodeID // the latest node to reach the stage, or message.NoNode
 	Done  int
 	Total int
-	Work  string // the long work that a node is doing, such as loading a snapshot; may be empty
+	Work  string // what takes long, such as a node that loads a snapshot; may be empty
 }
 
 func (p Progress) String() string {
@@ -259,17 +259,34 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 	return s, c.checkImmutable(found)
 }
 
+// NewNodes returns the number of nodes of a new cluster. Unless c has one, that is one node per slot, up to the default number.
+func (c *Config) NewNodes() int {
+	if c.Nodes != 0 {
+		return c.Nodes
+	}
+
+	most := DefaultNodes
+	if c.Learn {
+		most = LearnNodes
+	}
+	slots := 0
+	for _, h := range c.Hosts {
+		slots = min(slots+h.Slots, most)
+	}
+	return cmp.Or(slots, most) // without a hostfile, this machine takes all nodes
+}
+
 // newSettings returns the settings of a new cluster, including a random cluster ID.
 func (c *Config) newSettings() (message.Settings, error) {
 	if err := c.learnDefaults(); err != nil {
 		return message.Settings{}, err
 	}
-	c.usualPorts(cmp.Or(c.Nodes, DefaultNodes)) // sets c.Port and c.HTTP, if c.DefaultPorts asks for that
+	c.usualPorts(c.NewNodes()) // sets c.Port and c.HTTP, if c.DefaultPorts asks for that
 
 	s := message.Settings{
 		Version:          message.LatestFormat,
 		Learn:            c.Learn,
-		Nodes:            cmp.Or(c.Nodes, DefaultNodes),
+		Nodes:            c.NewNodes(),
 		Replicas:         cmp.Or(c.Replicas, DefaultReplicas),
 		Memory:           cmp.Or(c.Memory, DefaultMemory),
 		Acks:             cmp.Or(c.Acks, DefaultAcks),
@@ -324,7 +341,7 @@ func (c *Config) learnDefaults() error {
 		return nil
 	}
 
-	c.Nodes = cmp.Or(c.Nodes, LearnNodes)
+	c.Nodes = c.NewNodes()
 	c.Replicas = cmp.Or(c.Replicas, c.Nodes)
 	if c.Replicas > message.MaxReplicas {
 		return message.Errorf(message.InvalidArgument,

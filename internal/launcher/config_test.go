@@ -51,3 +51,22 @@ func TestLearnDefaults(t *testing.T) {
 		t.Errorf("an existing cluster: got %v", err)
 	}
 }
+
+func TestNewNodes(t *testing.T) {
+	few := []Host{{Name: "a", Slots: 2}, {Name: "b", Slots: 1}}
+	for _, c := range []struct {
+		Config
+		want int
+	}{
+		{Config{}, DefaultNodes},
+		{Config{Hosts: LocalHosts()}, DefaultNodes},
+		{Config{Hosts: LocalHosts(), Learn: true}, LearnNodes},
+		{Config{Hosts: few}, 3},
+		{Config{Hosts: few, Learn: true}, 3},
+		{Config{Hosts: few, Nodes: 2}, 2},
+	} {
+		if s, err := c.newSettings(); err != nil || s.Nodes != c.want {
+			t.Errorf("%+v: %d nodes (%v), want %d", c.Config, s.Nodes, err, c.want)
+		}
+	}
+}

@@ -50,7 +50,7 @@ func (l *Launcher) resolveAddresses(ctx context.Context) error {
 	})
 
 	for _, host := range hosts {
-		if err := l.resolveAddress(ctx, host); err != nil {
+		if err := l.resolveAddress(ctx, host); err != nil && !l.startsDespite(err) {
 			return err
 		}
 	}
@@ -93,7 +93,7 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 	defer l.mu.Unlock()
 	l.hostAddresses[host] = advertised // how the other hosts reach it
 	for _, m := range l.nodes {
-		// A Dead node has not been started yet. Replace the host part of its listen address, and keep the port.
+		// Replace the host part of the address on which a node that is not running will listen, and keep the port.
 		if m.host == host && m.state == Dead {
 			m.listen = withPort(net.JoinHostPort(listen, "0"), m.listen)
 		}
@@ -106,14 +106,11 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 // tries.
 func (l *Launcher) routableAddress(ctx context.Context, host, name string) (string, error) {
 	l.mu.Lock()
-	a := l.agents[host]
+	a, err := l.agentOf(host)
 	known := l.hostAddresses[host]
 	l.mu.Unlock()
-	if known != "" {
-		return known, nil
-	}
-	if a == nil {
-		return "", l.errIfClosing(true) // the host agent is gone; true yields the error "the cluster is shutting down"
+	if known != "" || err != nil {
+		return known, err
 	}
 
 	targets := append(l.routeTargets(ctx, host), name)
@@ -287,8 +284,9 @@ func (l *Launcher) planProbes(only string) map[string][]probeTarget {
 		}
 	}
 
+	listens := func(m *member) bool { return m.listening && m.state != Dead }
 	for _, to := range l.nodes {
-		if !to.listening {
+		if !listens(to) {
 			continue
 		}
 		if !isLocal(to.host) {
@@ -296,7 +294,7 @@ func (l *Launcher) planProbes(only string) map[string][]probeTarget {
 		}
 		// This machine is covered by the key "", so only remote hosts remain as sources.
 		for _, from := range l.nodes {
-			onOtherRemoteHost := from.listening && from.host != to.host && !isLocal(from.host)
+			onOtherRemoteHost := listens(from) && from.host != to.host && !isLocal(from.host)
 			if onOtherRemoteHost && linked(from.id, to.id) {
 				add(from.host, to)
 			}

@@ -111,10 +111,10 @@ func unmapAll(agents []*agentConn) {
 	var all sync.WaitGroup
 	for _, a := range agents {
 		all.Go(func() {
-			// An empty opReach serves as a ping, so that an unresponsive host agent does not delay the shutdown.
+			// Ping first, so that an unresponsive host agent does not delay the shutdown.
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			if _, err := a.call(short, agentRequest{Do: opReach}); err != nil {
+			if _, err := a.call(short, agentRequest{Do: opPing}); err != nil {
 				return
 			}
 			_, _ = a.call(ctx, agentRequest{Do: opUnmap}) // the cluster stops whatever the result

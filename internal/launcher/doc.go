@@ -2,7 +2,8 @@
 // settings. It kills, pauses, revives, adds and removes nodes, injects and heals faults, and cleans up when it exits.
 //
 // Each host, including the launcher's own, runs one host agent (`dmalloc warden`), which is the parent of that host's nodes. The
-// launcher starts remote host agents through a remote shell such as ssh (Config.RemoteShell).
+// launcher starts remote host agents through a remote shell such as ssh (Config.RemoteShell). hosts.go connects to a host, loses it
+// and stops it, and ping.go says how each end notices that the other has failed.
 //
 //	launcher ──requests──▶ host agent on a ──config, peers──▶ node 0, node 1, …
 //	(dmalloc up) ◀─reports──               ◀──events─────────
@@ -49,9 +50,9 @@
 //
 //	LAUNCHER1  No process, port or temporary file outlives the launcher, however it dies. When a host agent's input closes, it
 //	    kills its nodes, including paused ones, and removes the temporary directory. If the host agent is killed, the kernel
-//	    kills the nodes and the launcher removes the directory.
+//	    kills the nodes and the launcher removes the directory. A host that has lost its connection is an exception (LAUNCHER10).
 //	LAUNCHER2  A data directory is used by one launcher at a time, and by one host agent per host. A new host agent waits for
-//	    the nodes of a launcher that was just killed to exit.
+//	    the nodes of a launcher that was just killed to exit. One whose launcher is silent gives way to a new one.
 //	LAUNCHER3  A persistent cluster starts with the fixed settings that it was created with, or not at all. cluster.json is
 //	    replaced atomically and synced.
 //	LAUNCHER4  A node never starts without the files of its incarnation. The end of an incarnation is saved before its files
@@ -63,6 +64,8 @@
 //	    acknowledged it or has had two seconds to do so, and every thread of a paused process has stopped. A node that starts or
 //	    resumes later learns of the change before it does anything else.
 //	LAUNCHER9  Injected faults do not damage the data of a persistent cluster, unless it was started with Config.Drills.
+//	LAUNCHER10 The end of a connection deletes nothing. A host agent on another machine deletes a temporary cluster's files only
+//	    when it is told to (will.go), or when nobody has used them for a week (root.go).
 //	CLUSTER10 A new node is admitted only once, even if messages are lost: its key is saved before the directory is asked.
 //	CLUSTER11 A node's removal continues even if the caller stops waiting or a process dies. The completed removal is saved
 //	    before the node's process is stopped and its files are deleted, so no later start brings the node back.
@@ -73,7 +76,7 @@
 //	CLUSTER14 The chaos monkey never costs a company its majority. It checks which nodes are down before each fault. A user's
 //	    fault waits, for up to ten seconds, until the monkey has healed its own.
 //
-// Known gap: if a launcher and its host agent are both killed with SIGKILL, the temporary directory remains, but no process does.
+// Known gap: if a launcher and its host agent are both killed with SIGKILL, the temporary directory remains for that week.
 //
 // # Faults
 //
@@ -98,6 +101,7 @@
 //
 //	goroutine          owner        waits for                   ends with
 //	write, read        agentConn    the host agent's pipes      the host agent; disconnect waits
+//	connect            Launcher     a host agent's start        its hello and its root, or Close, which waits
 //	killLater          Launcher     the request queue           the host agent; Close waits
 //	handlePipeRequest  Launcher     the request queue           the host agent; Close waits
 //	execute            Launcher     a client's request          the request, two minutes, or Close, which waits
@@ -110,6 +114,7 @@
 //	follow             Launcher     the next directory poll     Close, which waits
 //	run                monkey       the next fault              its time limit, stop, or Close, which waits
 //	spawner            hostAgent    processes to start          the host agent, which waits
+//	startPinging       hostAgent    the next ping               the host agent, which waits
 //	reap               hostAgent    a node's process            the process; the host agent waits
 //	run                stdinWriter  a node's input              the process; reap waits
 //	read, write        hostAgent    the launcher's pipes        the host agent's process

@@ -1,12 +1,10 @@
 package launcher
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,90 +15,76 @@ import (
 // maxDot limits the size of a topology file. Even a verbose complete graph of 1024 nodes is smaller.
 const maxDot = 32 << 20
 
+// Topology is the network that a DOT file describes.
+type Topology struct {
+	Nodes    int
+	Edges    []message.Edge // sorted, each with its lower node first
+	Names    []string       // what the file calls each node, by ID; nil if it uses the IDs
+	Warnings []string       // likely mistakes; may be set even if there is an error
+}
+
 // ReadTopology reads the network topology of a cluster of n nodes from a file. If n is 0, the file determines the number.
-// warnings lists likely mistakes, and may be set even if there is an error.
-func ReadTopology(path string, n int) (edges []message.Edge, warnings []string, err error) {
+func ReadTopology(path string, n int) (Topology, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read the topology file: %v", err)
+		return Topology{}, message.Errorf(message.InvalidArgument, "cannot read the topology file: %v", err)
 	}
 	defer f.Close()
 
 	b, err := io.ReadAll(io.LimitReader(f, maxDot+1)) // a pipe or a device has no size to check
 	if err != nil {
-		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read the topology file: %v", err)
+		return Topology{}, message.Errorf(message.InvalidArgument, "cannot read the topology file: %v", err)
 	}
 	if len(b) > maxDot {
-		return nil, nil, message.Errorf(message.InvalidArgument, "%s exceeds the %s limit for a topology file; check that it is the right file", path, message.SizeText(maxDot))
+		return Topology{}, message.Errorf(message.InvalidArgument, "%s exceeds the %s limit for a topology file; check that it is the right file", path, message.SizeText(maxDot))
 	}
 
 	if b, err = text.Decode(b); err != nil { // handles a byte-order mark
-		return nil, nil, message.Errorf(message.InvalidArgument, "%s: %v", path, err)
+		return Topology{}, message.Errorf(message.InvalidArgument, "%s: %v", path, err)
 	}
 	return ParseTopology(path, string(b), n)
 }
 
-// ParseTopology parses an undirected DOT graph with the nodes 0 to n-1. It returns the edges in sorted order, each with its lower
-// node first. It accepts this subset of DOT:
+// ParseTopology parses an undirected DOT graph of n nodes. It accepts this subset of DOT:
 //
 //	graph      [strict] graph [ID] { statements }
 //	statement  a node or a chain of edges, "1 -- 2 -- {3 4} [latency="20ms"]"; NAME=VALUE; node, edge, graph [...]; or a subgraph
 //	comments   //, /* */ and #
 //
 // The attribute latency is the one-way delay, as a Go duration. Unlike in DOT, it needs no quotes. "edge [latency=…]" sets the
-// default for the later edges of its subgraph. Other attributes are ignored. The graph must be connected. If n is 0, the highest
-// node in the text is the last one. name is used only in errors.
-func ParseTopology(name, text string, n int) (edges []message.Edge, warnings []string, err error) {
+// default for the later edges of its subgraph. Other attributes are ignored. The graph must be connected. If n is 0, the text
+// determines the number of nodes. dotgraph.go says how they get their IDs. name is used only in errors.
+func ParseTopology(name, text string, n int) (Topology, error) {
 	if n < 0 || n > message.MaxNodes {
-		return nil, nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a topology: expected 1 to %d", n, message.MaxNodes)
+		return Topology{}, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a topology: expected 1 to %d", n, message.MaxNodes)
 	}
 
 	p := &dotParser{
 		lexer: lexer{name: name, text: normalizeSpace(text), line: 1, column: 1},
-		nodes: cmp.Or(n, message.MaxNodes),
-		edges: map[[2]message.NodeID]edgeAt{},
+		index: map[string]vertex{},
+		edges: map[[2]vertex]edgeAt{},
 	}
 	if err := p.graph(); err != nil {
-		return nil, p.warnings, err
+		return Topology{Warnings: p.warnings}, err
 	}
-	if n == 0 {
-		p.nodes = p.highest + 1
-	}
-	if err := p.checkConnected(); err != nil {
-		return nil, p.warnings, err
-	}
-
-	edges = make([]message.Edge, 0, len(p.edges))
-	for ends, e := range p.edges {
-		edges = append(edges, message.Edge{A: ends[0], B: ends[1], LatencyUS: e.latency.Microseconds()})
-	}
-	slices.SortFunc(edges, func(a, b message.Edge) int {
-		return cmp.Or(cmp.Compare(a.A, b.A), cmp.Compare(a.B, b.B))
-	})
-	return edges, p.warnings, nil
+	return p.topology(n)
 }
 
 // dotParser is a recursive descent parser with one token of lookahead. advance consumes that token, and expect does so after
 // checking its kind. A kind is a punctuation character, or one of word, line (--), arrow (->) and end (of the text).
 type dotParser struct {
 	lexer
-	nodes    int                          // the number of nodes, which limits the valid IDs
-	highest  int                          // the highest node ID seen so far
-	edges    map[[2]message.NodeID]edgeAt // by their ends, with the lower ID first
-	latency  time.Duration                // the default for edges that specify none
-	depth    int                          // subgraph nesting depth
-	next     token                        // the lookahead, which has not been consumed yet
+	vertices []token              // the first occurrence of each node
+	index    map[string]vertex    // by name
+	edges    map[[2]vertex]edgeAt // by their ends, with the earlier one first
+	latency  time.Duration        // the default for edges that specify none
+	depth    int                  // subgraph nesting depth
+	next     token                // the lookahead, which has not been consumed yet
 	warnings []string
 }
 
 // maxDepth limits the nesting of subgraphs, which are parsed recursively.
 const maxDepth = 100
-
-// edgeAt records the line of an edge's first occurrence, for the error if it is repeated with a different latency.
-type edgeAt struct {
-	latency time.Duration
-	line    int
-}
 
 // graph parses the whole text: "[strict] graph [ID] { statements }".
 func (p *dotParser) graph() error {
@@ -139,7 +123,7 @@ func (p *dotParser) graph() error {
 
 // nodeRef is an occurrence of a node in the text.
 type nodeRef struct {
-	node message.NodeID
+	node vertex
 	at   token
 }
 
@@ -159,7 +143,7 @@ func (p *dotParser) block() ([]nodeRef, error) {
 		return nil, err
 	}
 	var all []nodeRef // the first occurrence of each node
-	seen := map[message.NodeID]bool{}
+	seen := map[vertex]bool{}
 	for p.next.kind != '}' {
 		nodes, err := p.statement()
 		if err != nil {
@@ -267,7 +251,8 @@ func (p *dotParser) chain(first token) ([]nodeRef, error) {
 	return slices.Concat(groups...), nil
 }
 
-// nodesAt parses one end of an edge: a node, whose token has already been consumed, or a subgraph, which means all nodes in it.
+// nodesAt parses one end of an edge: a list of nodes, whose first token has already been consumed, or a subgraph, which means all
+// nodes in it.
 func (p *dotParser) nodesAt(t token) ([]nodeRef, error) {
 	if t.keyword("subgraph") {
 		if err := p.advance(); err != nil {
@@ -283,20 +268,28 @@ func (p *dotParser) nodesAt(t token) ([]nodeRef, error) {
 	if t.kind == '{' {
 		return p.block()
 	}
-	n, err := p.node(t)
-	return []nodeRef{{node: n, at: t}}, err
+
+	var nodes []nodeRef
+	for {
+		n, err := p.node(t)
+		if !slices.ContainsFunc(nodes, func(r nodeRef) bool { return r.node == n }) {
+			nodes = append(nodes, nodeRef{node: n, at: t})
+		}
+		if err != nil || p.next.kind != ',' {
+			return nodes, err
+		}
+		if err := p.advance(); err != nil {
+			return nil, err
+		}
+		t = p.next
+		if err := p.expect(word); err != nil {
+			return nil, err
+		}
+	}
 }
 
-// node parses a node ID and skips any port after it, which matters only for drawing.
-func (p *dotParser) node(t token) (message.NodeID, error) {
-	n, err := strconv.ParseUint(t.text, 10, 32)
-	if err != nil {
-		return 0, p.errorAt(t, "invalid node id %s: expected 0 to %d", t, p.nodes-1)
-	}
-	if n >= uint64(p.nodes) {
-		return 0, p.errorAt(t, "node %d does not exist: a cluster of %d nodes has ids 0 to %d; start more nodes with -n", n, p.nodes, p.nodes-1)
-	}
-
+// node records the node that t names, and skips any port after it, which matters only for drawing.
+func (p *dotParser) node(t token) (vertex, error) {
 	for p.next.kind == ':' {
 		if err := p.advance(); err != nil {
 			return 0, err
@@ -305,25 +298,7 @@ func (p *dotParser) node(t token) (message.NodeID, error) {
 			return 0, err
 		}
 	}
-	p.highest = max(p.highest, int(n))
-	return message.NodeID(n), nil
-}
-
-// edge adds an edge. It may be repeated, but only with the same latency. t is the position for errors.
-func (p *dotParser) edge(t token, a, b message.NodeID, latency time.Duration) error {
-	if a == b {
-		return p.errorAt(t, "node %s cannot have an edge to itself", a)
-	}
-
-	ends := [2]message.NodeID{min(a, b), max(a, b)}
-	have, ok := p.edges[ends]
-	if ok && have.latency != latency {
-		return p.errorAt(t, "edge %s -- %s has latency %s here, but %s on line %d", ends[0], ends[1], latency, have.latency, have.line)
-	}
-	if !ok {
-		p.edges[ends] = edgeAt{latency, t.line}
-	}
-	return nil
+	return p.vertexAt(t)
 }
 
 // attributes parses any number of attribute lists. If they belong to edges, it returns the latency that they specify.
@@ -438,39 +413,4 @@ func (p *dotParser) duration(t token) (time.Duration, error) {
 		return 0, p.errorAt(t, "invalid latency %s: expected 0 to %s", d, maxLatency)
 	}
 	return d.Truncate(time.Microsecond), nil
-}
-
-// checkConnected returns an error unless the graph is connected.
-func (p *dotParser) checkConnected() error {
-	neighbors := make([][]message.NodeID, p.nodes)
-	for ends := range p.edges {
-		neighbors[ends[0]] = append(neighbors[ends[0]], ends[1])
-		neighbors[ends[1]] = append(neighbors[ends[1]], ends[0])
-	}
-
-	// Search breadth-first from node 0.
-	reached := make([]bool, p.nodes)
-	reached[0] = true
-	for queue := []message.NodeID{0}; len(queue) > 0; queue = queue[1:] {
-		for _, n := range neighbors[queue[0]] {
-			if !reached[n] {
-				reached[n] = true
-				queue = append(queue, n)
-			}
-		}
-	}
-
-	// Report a node without any edge first, because that error can suggest an edge.
-	for n := range reached {
-		if p.nodes > 1 && len(neighbors[n]) == 0 {
-			return message.Errorf(message.InvalidArgument, "%s: node %d has no edge, but every node from 0 to %d needs one; add an edge such as %d -- %d",
-				p.name, n, p.nodes-1, n, (n+1)%p.nodes)
-		}
-	}
-	for n, ok := range reached {
-		if !ok {
-			return message.Errorf(message.InvalidArgument, "%s: node %d is unreachable from node 0; add an edge to connect the graph", p.name, n)
-		}
-	}
-	return nil
 }

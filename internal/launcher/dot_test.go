@@ -51,11 +51,49 @@ func TestParseTopology(t *testing.T) {
 		{2, "graph { 0 -- 1 [latency=0s] }", edges(0, 1)},
 		{2, "graph { 0 -- 1;; }\n", edges(0, 1)},
 	} {
-		got, warnings, err := ParseTopology("net.dot", c.text, c.n)
-		if err != nil || len(warnings) > 0 || !reflect.DeepEqual(got, c.want) {
-			t.Errorf("%s: %v, %v, %v; want %v", c.text, got, warnings, err, c.want)
+		got, err := ParseTopology("net.dot", c.text, c.n)
+		if err != nil || len(got.Warnings) > 0 || got.Mapping() != "" || !reflect.DeepEqual(got.Edges, c.want) {
+			t.Errorf("%s: %+v, %v; want %v", c.text, got, err, c.want)
 		}
 	}
+}
+
+func TestNodesGetIDsInOrderOfAppearance(t *testing.T) {
+	for _, c := range []struct {
+		text, names string
+		want        []message.Edge
+	}{
+		{"graph { web -- db -- cache }", "web db cache", edges(0, 1, 1, 2)},
+		{"graph { 1 -- 2; 2 -- 3; 3 -- 1 }", "1 2 3", edges(0, 1, 0, 2, 1, 2)},
+		{"graph { 3 -- 1; 2 -- 1 }", "3 1 2", edges(0, 1, 1, 2)},
+		{`graph { c [shape=box]; a -- "c"; a:n -- Zürich }`, "c a Zürich", edges(0, 1, 1, 2)},
+		{"graph { hub -- { a, b, a }; a, b -- 0 }", "hub a b 0", edges(0, 1, 0, 2, 1, 3, 2, 3)},
+		{"graph { 0 -- -1 -- 1.0 }", "0 -1 1.0", edges(0, 1, 1, 2)},
+		{"graph { a -- A }", "a A", edges(0, 1)},
+		{"graph { alone }", "alone", edges()},
+	} {
+		names := strings.Fields(c.names)
+		for _, n := range []int{0, len(names)} {
+			got, err := ParseTopology("net.dot", c.text, n)
+			if want := (Topology{Nodes: len(names), Edges: c.want, Names: names}); err != nil || !reflect.DeepEqual(got, want) {
+				t.Errorf("%s: %+v, %v; want %+v", c.text, got, err, want)
+			}
+		}
+	}
+
+	got, _ := ParseTopology("net.dot", "graph { 1 -- \"a\x1b[2J\" }", 0)
+	if want := `"1" is node 0, "a\x1b[2J" is node 1`; got.Mapping() != want {
+		t.Errorf("the mapping is %q, want %q", got.Mapping(), want)
+	}
+}
+
+// chain returns a graph of n named nodes in a line.
+func chain(n int) string {
+	var b strings.Builder
+	for i := 1; i < n; i++ {
+		fmt.Fprintf(&b, "n%d -- n%d\n", i, i+1)
+	}
+	return "graph {" + b.String() + "}"
 }
 
 func TestParseTopologyRefuses(t *testing.T) {
@@ -65,16 +103,18 @@ func TestParseTopologyRefuses(t *testing.T) {
 		text  string
 		words []string
 	}{
-		{7, original, []string{"node 0 has no edge", "0 -- 1"}},
+		{7, original, []string{"net.dot has 6 nodes", "the cluster has 7"}},
+		{0, chain(message.MaxNodes + 1), []string{`"n1025"`, "at most 1024"}},
+		{0, "graph { a -- b; c }", []string{`node "c" has no edge`, `"c" -- "a"`}},
+		{0, "graph { a -- b; c -- d }", []string{`node "c" is unreachable from node "a"`}},
+		{0, "graph { a -- a }", []string{`node "a" cannot have an edge to itself`}},
+		{0, "graph { a, -- b }", []string{"1:12:", "name or number"}},
 		{2, "", []string{"net.dot:1:1:", "end of file", "graph {"}},
 		{2, "digraph { 0 -> 1 }", []string{"net.dot:1:1:", "digraph", "--"}},
 		{2, "graph { 0 -> 1 }", []string{"net.dot:1:11:", "->", "use --"}},
 		{2, "graph {\n  0 -- 1;\n  1 -- 0 [latency=2ms];\n}", []string{"net.dot:3:8:", "0 -- 1", "0s", "2ms", "line 2"}},
 		{2, "graph { 0 -- 0 }", []string{"1:14:", "node 0 cannot have an edge to itself"}},
 		{2, "graph { 0 -- 2 }", []string{"1:14:", "node 2 does not exist", "0 to 1"}},
-		{2, "graph { a -- 1 }", []string{"1:9:", `"a"`, "0 to 1"}},
-		{2, "graph { 0 -- -1 }", []string{"1:14:", `"-1"`}},
-		{2, "graph { 0 -- 1.0 }", []string{`"1.0"`}},
 		{2, "graph { 0 -- 99999999999999999999 }", []string{"99999999999999999999"}},
 		{2, "graph { subgraph s { 0 -- 2 } }", []string{"1:27:", "node 2 does not exist"}},
 		{2, "graph { 0 -- { 0 1 } }", []string{"1:16:", "to itself"}},
@@ -91,7 +131,7 @@ func TestParseTopologyRefuses(t *testing.T) {
 		{2, "graph { 0 -- 1 [latency=20ms }", []string{"1:30:", "name or number"}},
 		{2, "graph { 0 -- 1 /* so", []string{"1:16:", "/*"}},
 		{2, "graph { \"0 -- 1 }", []string{"1:9:", "quoted string"}},
-		{2, "graph { <b>0</b> -- 1 }", []string{"1:9:", `"b"`}},
+		{2, "graph { <b>0</b> -- 1 }", []string{"has 4 nodes"}},
 		{2, "graph { 0 -- 1 [label=<b<i>] }", []string{"1:23:", "HTML"}},
 		{2, "graph { 0 -- 1 & }", []string{"1:16:", "'&'"}},
 		{4, "graph { 0 -- 1; 2 -- 3 }", []string{"node 2", "is unreachable"}},
@@ -100,14 +140,14 @@ func TestParseTopologyRefuses(t *testing.T) {
 		{0, "graph { 0 -- 1; 3 -- 1 }", []string{"node 2 has no edge", "0 to 3"}},
 		{0, "graph { 0 -- 1024 }", []string{"1:14:", "node 1024 does not exist"}},
 	} {
-		got, _, err := ParseTopology("net.dot", c.text, c.n)
+		got, err := ParseTopology("net.dot", c.text, c.n)
 		if err == nil {
 			t.Errorf("%s was taken as %v", c.text, got)
 			continue
 		}
 		wantError(t, err, message.InvalidArgument, c.words...)
 	}
-	_, _, err := ReadTopology("/nonexistent/net.dot", 2)
+	_, err := ReadTopology("/nonexistent/net.dot", 2)
 	wantError(t, err, message.InvalidArgument, "/nonexistent/net.dot")
 }
 
@@ -124,8 +164,8 @@ func TestMisspelledLatencyWarns(t *testing.T) {
 		"graph { 0 -- 1 [latency=1ms, label=a, lhead=b] }":     "",
 		"graph { layers=\"a:b\"; 0 -- 1 [layer=a, len=2.0]; }": "",
 	} {
-		_, warnings, err := ParseTopology("net.dot", text, 2)
-		if all := strings.Join(warnings, "\n"); err != nil || (word == "") != (all == "") || !strings.Contains(all, word) {
+		got, err := ParseTopology("net.dot", text, 2)
+		if all := strings.Join(got.Warnings, "\n"); err != nil || (word == "") != (all == "") || !strings.Contains(all, word) {
 			t.Errorf("%s: %q, %v; want %q", text, all, err, word)
 		}
 	}
@@ -138,32 +178,32 @@ func TestReadTopology(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, _, err := ReadTopology(path, 2); err != nil || !slices.Equal(got, edges(0, 1)) {
+		if got, err := ReadTopology(path, 2); err != nil || !slices.Equal(got.Edges, edges(0, 1)) {
 			t.Errorf("%s: %v, %v", name, got, err)
 		}
 	}
 }
 
 func FuzzParseTopology(f *testing.F) {
-	for _, s := range []string{"graph { 0 -- 1 -- 2 [latency=20ms]; }", "strict graph \"x\" {0--1;1--2}", "graph { /* */ \"0\" -- 1 // x\n 2 -- 1 }", "digraph {", "graph { edge [latency=1s] 0 -- 1:n 1--2 }", "graph { 0 -- {1;2} [label=<<b>x</b>> a=\"x\\\\\"+\"y\"] # z\r subgraph s {1} }"} {
+	for _, s := range []string{"graph { 0 -- 1 -- 2 [latency=20ms]; }", "strict graph \"x\" {0--1;1--2}", "graph { /* */ \"0\" -- 1 // x\n 2 -- 1 }", "digraph {", "graph { a -- b, c }", "graph { 1 -- 2 -- 3 }", "graph { edge [latency=1s] 0 -- 1:n 1--2 }", "graph { 0 -- {1;2} [label=<<b>x</b>> a=\"x\\\\\"+\"y\"] # z\r subgraph s {1} }"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		const n = 3
-		got, _, err := ParseTopology("x", s, n)
+		got, err := ParseTopology("x", s, n)
 		if err != nil {
 			wantError(t, err, message.InvalidArgument)
 			return
 		}
 		var b strings.Builder
 		b.WriteString("graph {\n")
-		for _, e := range got {
+		for _, e := range got.Edges {
 			if e.A >= e.B || e.B >= n || e.LatencyUS < 0 {
 				t.Fatalf("%q gave %v", s, got)
 			}
 			fmt.Fprintf(&b, "%d -- %d [latency=%dus];\n", e.A, e.B, e.LatencyUS)
 		}
-		if again, _, err := ParseTopology("x", b.String()+"}", n); err != nil || !slices.Equal(again, got) {
+		if again, err := ParseTopology("x", b.String()+"}", n); err != nil || !slices.Equal(again.Edges, got.Edges) {
 			t.Fatalf("%q gave %v, and written down %v (%v)", s, got, again, err)
 		}
 	})

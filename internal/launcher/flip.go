@@ -50,9 +50,7 @@ func (l *Launcher) Corrupt(ctx context.Context, id message.NodeID, seed uint64) 
 
 // corruptFiles has the host agent flip bits in the files of a dead node.
 func (l *Launcher) corruptFiles(ctx context.Context, m *member, seed uint64) ([]message.Flip, error) {
-	l.agentStartMu.Lock()
 	a, err := l.ensureAgent(ctx, m.host)
-	l.agentStartMu.Unlock()
 	if err != nil {
 		return nil, err
 	}

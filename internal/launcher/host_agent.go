@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"runtime"
 	"sync"
 	"syscall"
@@ -25,13 +24,12 @@ const (
 	stopGracePeriod  = 3 * time.Second        // between SIGTERM and SIGKILL
 	pipeDrainTimeout = 300 * time.Millisecond // for the output of a process that has ended
 	pauseTimeout     = 5 * time.Second        // for every thread of a process to stop after SIGSTOP
-	rootLockTimeout  = 4 * time.Second        // for the nodes of a launcher that has just died to exit
 	maxReports       = 1024                   // queued reports; when the queue is full, the nodes' output blocks
 )
 
 // RunHostAgent runs the host agent, which manages the nodes of one host for the launcher at the other end of in and out. It returns
-// when the launcher stops it or disappears, after killing every process that it started and removing temporary files. It must
-// have the process to itself: it handles the process's signals, and leaves behind a goroutine that reads from in.
+// when the launcher stops it or disappears, after killing every process that it started. It must have the process to itself: it
+// handles the process's signals, and leaves behind a goroutine that reads from in.
 func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer cancel()
@@ -50,6 +48,9 @@ func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 		sockets: controlSockets{},
 	}
 	h.tasks.Go(h.spawner)
+
+	// A login script may have printed text without a newline, such as the escape sequence that sets a window's title.
+	_, _ = io.WriteString(out, "\n")
 
 	// Start the goroutines that write reports and read requests. The first report is the hello.
 	written := make(chan struct{})
@@ -77,7 +78,7 @@ func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 	h.closeSockets() // each mapd saves the pages of programs, which needs the nodes
 	h.killAll()
 	h.tasks.Wait()
-	err := h.releaseRoot()
+	err := h.releaseRoot(!h.remote) // a launcher on another machine may come back (LAUNCHER10)
 	// Give the last reports a moment to be written.
 	select {
 	case <-written:
@@ -86,16 +87,23 @@ func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 	return err
 }
 
-// serve handles requests one at a time, until it has handled opStop, the requests end, or ctx does.
+// serve handles requests one at a time, until it has handled opStop, the requests or ctx end, or it gives way to a successor.
 func (h *hostAgent) serve(ctx context.Context, requests <-chan agentRequest) {
+	missed := 0 // the launcher's pings, since its last request
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-h.pingDue:
+			missed++
+			if missed > orphanedAfter && h.hasSuccessor() {
+				return
+			}
 		case req, ok := <-requests:
 			if !ok {
 				return
 			}
+			missed = 0
 			h.handle(req)
 			if req.Do == opStop {
 				return
@@ -107,8 +115,10 @@ func (h *hostAgent) serve(ctx context.Context, requests <-chan agentRequest) {
 // hostAgent manages the node processes of one host. Other goroutines use only its channels; the remaining fields belong to the
 // goroutine that handles requests.
 type hostAgent struct {
-	root      string                    // the parent of the node directories; set by openRoot, like the next three fields
-	temp      bool                      // root is removed on exit
+	root      string                    // the parent of the node directories; set by openRoot, like the next five fields
+	temp      bool                      // the cluster is temporary
+	remote    bool                      // the launcher is on another machine
+	pingDue   <-chan time.Time          // ticks whenever such a launcher should have pinged; otherwise nil
 	stateCopy string                    // the copy of cluster.json to write into each node's directory; "" for none
 	lock      *flock.Flock              // on root
 	nodes     map[message.NodeID]*child // the latest run of each node, which may have exited
@@ -207,6 +217,7 @@ func (h *hostAgent) handle(req agentRequest) {
 		opStop:     h.stop,
 		opPlace:    h.findAddress,
 		opReach:    h.probe,
+		opPing:     h.pong,
 		opUnmap:    h.unmap,
 		opMachine:  h.signalMapd,
 	}
@@ -227,52 +238,6 @@ func (h *hostAgent) handle(req agentRequest) {
 		r.Text = err.Error()
 	}
 	h.report(r)
-}
-
-// openRoot creates or reuses the parent of the node directories, and locks it. The lock keeps a second host agent out until the
-// first one's nodes have exited, even if their launcher was just killed. The lock file is named after the host, because hosts may
-// share a file system.
-func (h *hostAgent) openRoot(req agentRequest) (agentReport, error) {
-	root := req.Dir
-	if root == "" {
-		var err error
-		root, err = os.MkdirTemp("", "dmalloc-*")
-		if err != nil {
-			return agentReport{}, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
-		}
-	} else if err := os.MkdirAll(root, 0o700); err != nil {
-		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v; choose a writable directory", root, err)
-	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), rootLockTimeout)
-	defer cancel()
-	lock := flock.New(filepath.Join(root, "warden-"+req.Host+".lock"))
-	locked, err := lock.TryLockContext(ctx, 10*time.Millisecond)
-	if !locked {
-		if err == nil || errors.Is(err, context.DeadlineExceeded) {
-			err = errors.New("it is still in use by the nodes of another launcher; stop that launcher first")
-		}
-		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v", root, err)
-	}
-
-	err = checkSameCluster(root, req.Cluster, req.Host, req.Fresh) // refuses a root with the files of another cluster
-	if err == nil && req.Fresh {                                   // a restore is starting, and an earlier one may have left files
-		err = moveUnfinished(root)
-	}
-	if err != nil {
-		_ = lock.Unlock()
-		return agentReport{}, err
-	}
-
-	h.root = root
-	h.temp = req.Temp
-	h.lock = lock
-	h.stateCopy = req.Copy
-	if req.Temp {
-		return agentReport{Dir: root}, nil
-	}
-	// Warn if a persistent cluster's directory is on a file system in memory, and list the nodes that have files there.
-	return agentReport{Dir: root, Warning: VolatileWarning(root), Stored: storedNodes(root)}, nil
 }
 
 // send executes opSend and opAnswer, which queue a line for a node's standard input. The line of opSend is a peer list, which a
@@ -403,7 +368,8 @@ waiting:
 	}
 
 	h.killAll()
-	return agentReport{}, h.releaseRoot()
+	const clusterEnded = true
+	return agentReport{}, h.releaseRoot(clusterEnded)
 }
 
 // killAll sends every node SIGKILL, and waits until all have exited.
@@ -414,20 +380,4 @@ func (h *hostAgent) killAll() {
 	for _, c := range h.nodes {
 		<-c.reported
 	}
-}
-
-// releaseRoot removes the directory if it is temporary, and releases the lock.
-func (h *hostAgent) releaseRoot() error {
-	var err error
-	if h.temp && h.root != "" {
-		if err = os.RemoveAll(h.root); err != nil {
-			err = fmt.Errorf("remove the temporary directory: %w", err)
-		}
-	}
-	h.temp = false
-	if h.lock != nil {
-		err = errors.Join(err, h.lock.Unlock())
-		h.lock = nil
-	}
-	return err
 }

@@ -44,6 +44,9 @@ func startTestAgent(t *testing.T) *testAgent {
 	if err := w.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	if !w.out.Scan() || w.out.Text() != "" {
+		t.Fatalf("the host agent must first end any line that the login has begun, but says %q", w.out.Text())
+	}
 	if r := w.next(); r.Says != eventHello || r.Version != agentProtocolVersion || r.Pid != w.cmd.Process.Pid {
 		t.Fatalf("the warden says %+v", r)
 	}
@@ -112,21 +115,5 @@ func TestLineSplitter(t *testing.T) {
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%d lines; want %d", len(got), len(c.want))
 		}
-	}
-}
-
-func TestTail(t *testing.T) {
-	var l tail
-	for range 1000 {
-		_, _ = l.Write([]byte("one line\n"))
-	}
-	_, _ = l.Write([]byte("the last\n"))
-	got := strings.Split(l.String(), "\n")
-	if len(got) != maxTailLines || got[maxTailLines-1] != "the last" || cap(l.text) > 4*maxTailBytes {
-		t.Errorf("%q", got)
-	}
-	_, _ = l.Write([]byte(strings.Repeat("x", 3*maxTailBytes)))
-	if s := l.String(); s != strings.Repeat("x", maxTailBytes) {
-		t.Errorf("%d bytes", len(s))
 	}
 }

@@ -34,6 +34,7 @@ const (
 	localHost   = "localhost"
 	maxHostLine = 4096 // bytes
 	maxHostName = 253
+	maxHosts    = 100_000 // in a hostfile; it bounds what ranges expand to
 )
 
 // Local reports whether the host is this machine.
@@ -70,14 +71,11 @@ func (s *hostSlots) add(entry hostSlots) {
 }
 
 // ParseHostfile parses Open MPI's format, with lines "host slots=K max_slots=M". Both counts are optional, and spaces around "="
-// are allowed. It also accepts MPICH's "host:K". A host without counts has one slot, and a host with only max_slots has that
-// many. The slots of a repeated host add up. "zone=NAME" gives a host a zone. "#" starts a comment.
-// name is used only in errors.
+// are allowed. It also accepts MPICH's "host:K", and Slurm's lists of hosts (expandHosts). A host without counts has one slot, and
+// a host with only max_slots has that many. The slots of a repeated host add up. "zone=NAME" gives a host a zone. "#" starts a
+// comment. name is used only in errors.
 func ParseHostfile(name string, r io.Reader) ([]Host, error) {
-	var hosts []Host
-	totals := map[string]*hostSlots{} // by lowercase name
-	index := map[string]int{}         // by lowercase name: the position in hosts
-
+	table := hostTable{totals: map[string]*hostSlots{}, index: map[string]int{}, zones: map[string]string{}}
 	lines := bufio.NewScanner(text.NewReader(r)) // the reader handles a byte-order mark
 	lines.Buffer(nil, maxHostLine+len("\r\n"))   // a longer line fits if its ending is shorter, hence the check below
 	lines.Split(scanAnyLine)
@@ -87,43 +85,8 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 		if len(lines.Bytes()) > maxHostLine {
 			return nil, longHostLine(name, lineNumber)
 		}
-		host, entry, err := parseHost(lines.Text())
-		if err != nil {
+		if err := table.addLine(lines.Text()); err != nil {
 			return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, lineNumber, err)
-		}
-		if host == "" {
-			continue
-		}
-
-		// Add the line to the totals of its host, and then update the host's entry in the result.
-		key := strings.ToLower(host)
-		total, seen := totals[key]
-		if !seen {
-			total = &hostSlots{}
-			totals[key] = total
-			index[key] = len(hosts)
-			hosts = append(hosts, Host{Name: host})
-		}
-		total.add(entry)
-		if total.maxSlots > 0 && total.slots > total.maxSlots {
-			return nil, message.Errorf(message.InvalidArgument,
-				"%s:%d: host %s has %d slots, more than its max_slots=%d; raise max_slots or lower slots",
-				name, lineNumber, host, total.slots, total.maxSlots)
-		}
-
-		h := &hosts[index[key]]
-		if entry.zone != "" {
-			earlierZone := Config{Hosts: hosts}.zoneOf(host) // this also finds the same machine under another name
-			if earlierZone != "" && earlierZone != entry.zone {
-				return nil, message.Errorf(message.InvalidArgument,
-					"%s:%d: host %s is already in zone %s; give each machine one zone", name, lineNumber, host, earlierZone)
-			}
-			h.Zone = entry.zone
-		}
-		h.Slots = total.slots
-		h.MaxSlots = total.maxSlots
-		if !total.explicit && total.maxSlots > 0 { // a host with only max_slots has that many slots
-			h.Slots = total.maxSlots
 		}
 	}
 
@@ -134,10 +97,74 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, lineNumber+1, err)
 	}
-	if len(hosts) == 0 {
+	if len(table.hosts) == 0 {
 		return nil, message.Errorf(message.InvalidArgument, "%s lists no hosts; add one \"host slots=K\" line per host", name)
 	}
-	return hosts, nil
+	return table.hosts, nil
+}
+
+// hostTable collects the hosts of a hostfile.
+type hostTable struct {
+	hosts   []Host
+	totals  map[string]*hostSlots // by lowercase name
+	index   map[string]int        // by lowercase name: the position in hosts
+	zones   map[string]string     // by machineKey, because a machine may be listed under several names
+	entries int                   // the hosts of all lines so far, including repeated ones
+}
+
+// addLine adds the hosts of one line.
+func (t *hostTable) addLine(line string) error {
+	list, entry, err := parseHost(line)
+	if err != nil || list == "" {
+		return err
+	}
+	names, err := expandHosts(list, maxHosts-t.entries)
+	if err != nil {
+		return err
+	}
+
+	t.entries += len(names)
+	for _, name := range names {
+		if err := t.add(name, entry); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// add adds an entry to the totals of its host, and then updates the host in t.hosts.
+func (t *hostTable) add(host string, entry hostSlots) error {
+	if err := checkHost(host); err != nil {
+		return err
+	}
+	key := strings.ToLower(host)
+	total, seen := t.totals[key]
+	if !seen {
+		total = &hostSlots{}
+		t.totals[key] = total
+		t.index[key] = len(t.hosts)
+		t.hosts = append(t.hosts, Host{Name: host})
+	}
+	total.add(entry)
+	if total.maxSlots > 0 && total.slots > total.maxSlots {
+		return fmt.Errorf("host %s has %d slots, more than its max_slots=%d; raise max_slots or lower slots", host, total.slots, total.maxSlots)
+	}
+
+	h := &t.hosts[t.index[key]]
+	if entry.zone != "" {
+		machine := machineKey(host)
+		if earlier := t.zones[machine]; earlier != "" && earlier != entry.zone {
+			return fmt.Errorf("host %s is already in zone %s; give each machine one zone", host, earlier)
+		}
+		t.zones[machine] = entry.zone
+		h.Zone = entry.zone
+	}
+	h.Slots = total.slots
+	h.MaxSlots = total.maxSlots
+	if !total.explicit && total.maxSlots > 0 { // a host with only max_slots has that many slots
+		h.Slots = total.maxSlots
+	}
+	return nil
 }
 
 func longHostLine(name string, line int) error {
@@ -166,7 +193,7 @@ func scanAnyLine(data []byte, atEOF bool) (advance int, token []byte, err error)
 	return i + 1, data[:i], nil
 }
 
-// parseHost parses one line. name is empty if the line has no host.
+// parseHost parses one line. name may be a list of hosts, and is empty if the line has none.
 func parseHost(line string) (name string, r hostSlots, err error) {
 	line, _, _ = strings.Cut(line, "#")
 	words := strings.Fields(strings.ReplaceAll(line, "=", " = ")) // makes each "=" a word of its own
@@ -175,8 +202,8 @@ func parseHost(line string) (name string, r hostSlots, err error) {
 	}
 
 	name, count, counted := cutCount(words[0])
-	if err := checkHost(name); err != nil {
-		return "", r, err
+	if name == "" {
+		return "", r, fmt.Errorf("invalid host name %s", message.Quote(words[0]))
 	}
 	r.slots = 1
 	if counted {
@@ -255,7 +282,7 @@ func checkHost(name string) error {
 	bad := func(r rune) bool {
 		return !isAlphanumeric(r) && !strings.ContainsRune(".-_@:[]%", r)
 	}
-	if len(name) > maxHostName || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, bad) {
+	if name == "" || len(name) > maxHostName || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, bad) {
 		return fmt.Errorf("invalid host name %s", message.Quote(name))
 	}
 	return nil
@@ -328,10 +355,4 @@ func isLocalFQDN(host string) bool {
 	own := resolved && !slices.ContainsFunc(addresses, isRemote)
 	localFQDNs.Store(host, own)
 	return own
-}
-
-// Login returns a host in the form that ssh expects, without brackets around an IPv6 address.
-func Login(host string) string {
-	at := strings.LastIndexByte(host, '@') + 1
-	return host[:at] + bareHost(host)
 }

@@ -37,6 +37,27 @@ func TestParseHostfile(t *testing.T) {
 	}
 }
 
+func TestSlurmHostLists(t *testing.T) {
+	for list, want := range map[string]string{
+		"node[01-04]":            "node01 node02 node03 node04",
+		"n[8-10,12]":             "n8 n9 n10 n12",
+		"n[098-100].example":     "n098.example n099.example n100.example",
+		"r[1-2]n[1,3]":           "r1n1 r1n3 r2n1 r2n3",
+		"login,gpu[1-2],me@n[7]": "login gpu1 gpu2 me@n7",
+		"10.0.0.[1-2]":           "10.0.0.1 10.0.0.2",
+	} {
+		for _, settings := range []string{" slots=2 zone=east", ":2 zone=east"} {
+			var hosts []Host
+			for name := range strings.FieldsSeq(want) {
+				hosts = append(hosts, Host{Name: name, Slots: 2, Zone: "east"})
+			}
+			if got, err := ParseHostfile("hosts", strings.NewReader(list+settings)); err != nil || !slices.Equal(got, hosts) {
+				t.Errorf("%s%s: %v, %v; want %v", list, settings, got, err, hosts)
+			}
+		}
+	}
+}
+
 func TestParseHostfileRefuses(t *testing.T) {
 	for in, words := range map[string][]string{
 		"":                               {"hosts lists no hosts"},
@@ -58,6 +79,16 @@ func TestParseHostfileRefuses(t *testing.T) {
 		"=":                              {"hosts:1:", `"="`},
 		"a slots=3 max_slots=2":          {"hosts:1:", "3 slots", "max_slots=2"},
 		"a max_slots=2\na\na":            {"hosts:3:", "3 slots", "max_slots=2"},
+		"n[4-1]":                         {"hosts:1:", `"4-1"`, "ascending"},
+		"n[a-c]":                         {"hosts:1:", `"a-c"`},
+		"n[]":                            {"hosts:1:", "node[01-04,07]"},
+		"n[1-3":                          {"hosts:1:", "node[01-04,07]"},
+		"a,,b":                           {"hosts:1:"},
+		"a,-b":                           {"hosts:1:", `"-b"`},
+		":4":                             {"hosts:1:", `":4"`},
+		"n[0-4294967295]":                {"hosts:1:", "more than 100000 hosts"},
+		"n[1-999][1-999]":                {"hosts:1:", "more than 100000 hosts"},
+		"n[1-100000]\na":                 {"hosts:2:", "more than 100000 hosts"},
 		"-oProxyCommand=x":               {"hosts:1:"},
 		"a;reboot":                       {"hosts:1:", `"a;reboot"`},
 		"$(reboot)":                      {"hosts:1:"},
@@ -104,14 +135,14 @@ func TestIsLocal(t *testing.T) {
 // ssh does not accept brackets around an address.
 func TestLogin(t *testing.T) {
 	for host, want := range map[string]string{"alpha": "alpha", "me@alpha": "me@alpha", "[fd00::1]": "fd00::1", "me@[fd00::1]": "me@fd00::1", "fd00::1": "fd00::1"} {
-		if got := Login(host); got != want {
+		if got := login(host); got != want {
 			t.Errorf("%s is reached as %s, want %s", host, got, want)
 		}
 	}
 }
 
 func FuzzParseHostfile(f *testing.F) {
-	for _, s := range []string{"localhost slots=100", "a slots = 2 # two\nb max_slots=4", "a\na\n", "=", "a slots=0", "a:4\r[::1]:2", "\xff\xfea\x00"} {
+	for _, s := range []string{"localhost slots=100", "a slots = 2 # two\nb max_slots=4", "a\na\n", "=", "a slots=0", "a,n[08-11,3]x[1-2]:2", "a:4\r[::1]:2", "\xff\xfea\x00"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

@@ -2,11 +2,9 @@ package launcher
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -36,6 +34,8 @@ type Launcher struct {
 	lastFlip      uint64                      // the number of the latest such order
 	nodes         []*member                   // sorted by ID; the IDs may have gaps
 	agents        map[string]*agentConn       // by host
+	connecting    map[string]*connectAttempt  // by host: the start of its agent, while that is in progress
+	unreachable   map[string]error            // by host: why it has no agent, if one has exited or could not be started
 	roots         map[string]string           // by host: the parent of its node directories
 	stored        map[string][]message.NodeID // by host: the nodes whose files it had when its host agent started
 	hostAddresses map[string]string           // by host: how other hosts reach it, if the hostfile does not determine that
@@ -44,19 +44,18 @@ type Launcher struct {
 	changed       chan struct{} // closed and replaced by wake, with each change of the state that mu guards
 	closing       bool          // Close has begun
 
-	peersMu      sync.Mutex           // held while peer lists are sent, to keep them in order
-	onPeers      func([]message.Node) // called with each new peer list; may be nil
-	agentStartMu sync.Mutex           // held while a command starts a host agent
-	addNodeMu    sync.Mutex           // held while a node is added
-	tasks        sync.WaitGroup       // background goroutines; Close waits for them
-	stopping     context.Context      // ends when Close begins
-	stop         context.CancelFunc   // ends stopping
-	closed       sync.Once            // makes Close run only once
-	closeErr     error                // the result of that run
+	peersMu   sync.Mutex           // held while peer lists are sent, to keep them in order
+	onPeers   func([]message.Node) // called with each new peer list; may be nil
+	addNodeMu sync.Mutex           // held while a node is added
+	tasks     sync.WaitGroup       // background goroutines; Close waits for them
+	stopping  context.Context      // ends when Close begins
+	stop      context.CancelFunc   // ends stopping
+	closed    sync.Once            // makes Close run only once
+	closeErr  error                // the result of that run
 }
 
-// Start launches a cluster and returns when all its nodes are ready. In a persistent cluster, a node whose files are corrupt or
-// missing stays dead, and a notice says so. Any other failure stops the whole cluster.
+// Start launches a cluster and returns when all its nodes are ready. In a cluster that has run before, a node whose host cannot be
+// reached, or whose files are corrupt or missing, stays dead, and a notice says so. Any other failure stops the whole cluster.
 //
 // The steps are: lock the data directory; plan the nodes, and save the plan in cluster.json; start the host agents; start the
 // nodes, and wait until each listens; send them each other's addresses, and wait until each is ready.
@@ -78,6 +77,8 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 		store:         s,
 		requests:      newRequestTable(),
 		agents:        map[string]*agentConn{},
+		connecting:    map[string]*connectAttempt{},
+		unreachable:   map[string]error{},
 		roots:         map[string]string{},
 		stored:        map[string][]message.NodeID{},
 		hostAddresses: map[string]string{},
@@ -143,6 +144,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	if err := l.awaitAll(ctx, Listening, nil, isListening); err != nil { // nil: there is no timeout at this stage
 		return nil, err
 	}
+	l.reportUnreachableHosts()
 	if err := l.checkConnectivity(ctx, ""); err != nil { // "": between all hosts
 		return nil, err
 	}
@@ -175,7 +177,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	if err != nil {
 		return err
 	}
-	hosts, err := Assign(l.cfg.Hosts, settings.Nodes) // where the hostfile places the founders, by ID
+	hosts, err := assignFounders(l.cfg.Hosts, settings.Nodes, found)
 	if err != nil {
 		return err
 	}
@@ -225,10 +227,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	defer l.mu.Unlock()
 	for _, id := range ids {
 		host := located[id]
-		m := &member{id: id, host: host, state: Dead, since: time.Now(), reason: "not started yet"}
-		if root := l.roots[host]; root != "" {
-			m.dir = filepath.Join(root, "node-"+id.String())
-		}
+		m := &member{id: id, host: host, dir: l.nodeDir(host, id), state: Dead, since: time.Now(), reason: "not started yet"}
 		m.listen, m.httpListen, err = l.cfg.addresses(m.id, host, l.allLocal)
 		if err != nil {
 			return err
@@ -265,98 +264,6 @@ func (l *Launcher) checkPortsFree() error {
 		}
 	}
 	return nil
-}
-
-// startAgents starts the host agents of several hosts concurrently.
-func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
-	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
-	errs := make(chan error, len(hosts))
-	for _, host := range hosts {
-		go func() {
-			_, err := l.ensureAgent(ctx, host)
-			errs <- err
-		}()
-	}
-
-	var all error
-	for i := range hosts {
-		all = errors.Join(all, <-errs)
-		l.cfg.Progress(Progress{Stage: "hosts", Node: message.NoNode, Done: i + 1, Total: len(hosts)})
-	}
-	if all != nil && len(hosts) > 1 { // flatten the joined errors into one, with a single code
-		return &message.Error{Code: message.CodeOf(all), Text: all.Error()}
-	}
-	return all
-}
-
-// ensureAgent returns the connection to a host's agent, and starts the agent if necessary.
-func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, error) {
-	l.mu.Lock()
-	a := l.agents[host]
-	closing := l.closing
-	root := l.roots[host]                         // set if the host has had an agent before
-	fresh := l.state.Restoring && !l.state.Formed // a restore is starting, so the files of an unfinished one are moved aside
-	l.mu.Unlock()
-	if a != nil || closing {
-		return a, l.errIfClosing(closing)
-	}
-
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stopWatching := context.AfterFunc(l.stopping, cancel)
-	defer stopWatching()
-	a, err := startAgent(ctx, &l.cfg, host, l.handleReport, l.handleAgentExit)
-	if err != nil {
-		return nil, err
-	}
-
-	// Have the host agent create and lock its root. An empty Dir asks for a new temporary directory.
-	dir := l.store.dir
-	temp := l.store.dir == ""
-	if temp {
-		dir = root // reuse the previous host agent's directory, which may still hold its nodes' files
-	}
-	r, err := a.call(ctx, agentRequest{
-		Do:      opOpenRoot,
-		Dir:     dir,
-		Temp:    temp,
-		Fresh:   fresh,
-		Host:    host,
-		Cluster: l.state.Settings.Cluster,
-		Copy:    l.stateCopy(), // a backup of cluster.json, for the nodes' directories
-	})
-	if err != nil {
-		a.disconnect()
-		return nil, fmt.Errorf("host %s: %w", host, err)
-	}
-	if r.Warning != "" {
-		l.cfg.Notice(fmt.Sprintf("warning: on host %s, %s", displayHost(host), r.Warning))
-	}
-
-	// Register the host agent, unless Close has begun in the meantime and would miss it.
-	l.mu.Lock()
-	closing = l.closing
-	if !closing {
-		l.agents[host] = a
-		l.roots[host] = r.Dir
-		l.stored[host] = r.Stored
-		for _, m := range l.nodes {
-			if m.host == host {
-				m.dir = filepath.Join(r.Dir, "node-"+m.id.String())
-			}
-		}
-	}
-	l.mu.Unlock()
-	if closing {
-		_ = a.stop()
-	}
-
-	select {
-	case <-a.exited: // it may have exited before it was added to l.agents
-		l.handleAgentExit(a)
-	default:
-	}
-	return a, l.errIfClosing(closing)
 }
 
 // errIfClosing returns the error for operations after Close if closing is true, and otherwise nil.
@@ -434,13 +341,17 @@ func (l *Launcher) awaitAll(
 		}
 		changed := l.changed
 		alive := l.living()
+		hostsDown := l.unreachableError()
 		advanced, work := l.latestWork() // when a long task of any node last made progress, and a description of such a task
 		l.mu.Unlock()
 
 		for _, notice := range notices {
 			l.cfg.Notice(notice)
 		}
-		// markDone tolerates only dead nodes that have damaged files or are leaving.
+		// markDone tolerates only dead nodes that have no host, have damaged files, or are leaving.
+		if alive == 0 && hostsDown != nil {
+			return hostsDown
+		}
 		if alive == 0 {
 			return message.Errorf(message.Corrupt,
 				"no node could be started, because the files of every node are corrupt or missing; "+
@@ -494,7 +405,8 @@ func (l *Launcher) markDone(
 			if err := l.startupError(m); err != nil {
 				return nil, nil, err
 			}
-			if !m.noticed { // awaitAll runs once for each stage, and the user is told only once
+			// awaitAll runs once for each stage, and the user is told only once. A host that is down has a notice of its own.
+			if !m.noticed && !isHostError(m.failure) {
 				notices = append(notices, fmt.Sprintf("node %s was not started: %s", m.id, m.reason))
 			}
 			m.noticed = true
@@ -554,7 +466,7 @@ func (l *Launcher) interruptedStartError(ctx context.Context, stage string, done
 func (l *Launcher) startupError(m *member) error {
 	// Damaged files in a cluster that has run need `revive --wipe`, which requires the rest of the cluster to be up.
 	needsWipe := l.state.Formed && message.CodeOf(m.failure) == message.Corrupt
-	if needsWipe || slices.Contains(l.state.Leaving, m.id) {
+	if needsWipe || l.startsDespite(m.failure) || slices.Contains(l.state.Leaving, m.id) {
 		return nil
 	}
 
@@ -596,30 +508,13 @@ func (l *Launcher) Close() error {
 func (l *Launcher) close() error {
 	l.mu.Lock()
 	l.closing = true
-	agents := slices.Collect(maps.Values(l.agents))
+	agents := slices.Collect(maps.Values(l.agents)) // one that is still starting is stopped by connect
 	l.mu.Unlock()
 	l.stop()
 
-	l.agentStartMu.Lock() // a host agent that is still starting is stopped by ensureAgent
-	defer l.agentStartMu.Unlock()
 	unmapAll(agents) // lets each mapd save the pages of programs, while all nodes still run
-
-	errs := make(chan error, len(agents))
-	for _, a := range agents {
-		go func() { errs <- a.stop() }()
-	}
-	var all error
-	for range agents {
-		all = errors.Join(all, <-errs)
-	}
-
+	err := l.stopHosts(agents)
 	l.tasks.Wait()
-	for host, root := range l.roots {
-		// A host agent that was killed could not remove its temporary directory.
-		if l.store.dir == "" && isLocal(host) {
-			all = errors.Join(all, os.RemoveAll(root))
-		}
-	}
 	l.store.close()
-	return all
+	return err
 }

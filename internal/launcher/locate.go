@@ -17,6 +17,41 @@ import (
 // original host names, because nodes compute the initial directory from them. The hostfile gives the current names. Where those
 // differ, the host agents confirm that the nodes' files are really there.
 
+// assignFounders returns where a hostfile places the n nodes that a cluster is or was created with, by ID. found is nil for a new
+// cluster. The slots of founders that have been removed may be missing from the hostfile, as when a broken host was retired.
+func assignFounders(hosts []Host, n int, found *clusterState) ([]string, error) {
+	all, err := Assign(hosts, n)
+	if found == nil || found.removedFounders() == 0 {
+		return all, err
+	}
+
+	remaining := slices.DeleteFunc(found.ids(), func(id message.NodeID) bool { return int(id) >= n })
+	compact := slices.Clone(found.Hosts)
+	if len(remaining) > 0 {
+		slots, err := Assign(hosts, len(remaining))
+		if err != nil {
+			return nil, err
+		}
+		for i, id := range remaining {
+			compact[id] = slots[i]
+		}
+	}
+
+	// Take the reading that moves fewer nodes. confirmHosts checks those that it does move.
+	moved := func(assigned []string) (count int) {
+		for _, id := range remaining {
+			if machineKey(assigned[id]) != machineKey(found.Hosts[id]) {
+				count++
+			}
+		}
+		return count
+	}
+	if err != nil || moved(compact) < moved(all) {
+		return compact, nil
+	}
+	return all, nil
+}
+
 // locate returns the host of each node. assigned is where the hostfile places the nodes that the cluster was created with.
 func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.NodeID]string, error) {
 	// Begin with the hosts that cluster.json records. machineKey is equal for all names of one machine.
@@ -76,9 +111,9 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 // confirmHosts refuses a hostfile that places the founders on hosts that do not have their files. hosts has their new places, and
 // l.state.Hosts their original ones.
 //
-// There is one exception, for machines that were replaced with empty ones. Their nodes need `revive --wipe`, which works only in
-// a running cluster. So a node may lack its files if no other host has them, its new host runs the same nodes as the old one, and
-// only a minority of the founders lack their files.
+// There is one exception, for machines that are down or were replaced with empty ones. Their nodes need `revive`, which works only
+// in a running cluster. So a node may lack its files if no other host has them, its new host runs the same nodes as the old one,
+// and only a minority of the founders lack their files.
 func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, hosts map[message.NodeID]string) error {
 	var used []string
 	for _, id := range founders {
@@ -88,18 +123,6 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 	// The host agents report which nodes' files they have. A cluster that has never run (not Formed) has no files to look for.
 	if l.state.Formed {
 		if err := l.startAgents(ctx, used); err != nil {
-			// If a host with a new name cannot be reached, blame the hostfile.
-			for _, id := range founders {
-				old := l.state.Hosts[id]
-				if ctx.Err() != nil || machineKey(old) == machineKey(hosts[id]) {
-					continue
-				}
-				if !l.hasAgent(hosts[id]) {
-					return message.Errorf(message.InvalidArgument,
-						"node %s was created on host %s, and the hostfile places it on %s, where its files cannot be checked: %v",
-						id, old, hosts[id], err)
-				}
-			}
 			return err
 		}
 	}
@@ -126,11 +149,17 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 			return togetherNow != togetherBefore
 		})
 		minority := 2*len(missing) < len(founders)
-		if regrouped || !minority {
-			return message.Errorf(message.InvalidArgument,
-				"node %s was created on host %s, and its files are not on %s, where the hostfile places it; use a hostfile that lists the cluster's hosts in their original order, or choose another directory",
-				id, old, hosts[id])
+		if minority && !regrouped {
+			continue
 		}
+		if err := l.whyUnreachable(hosts[id]); err != nil {
+			return message.Errorf(message.InvalidArgument,
+				"node %s was created on host %s, and the hostfile places it on %s, where its files cannot be checked: %v",
+				id, old, hosts[id], err)
+		}
+		return message.Errorf(message.InvalidArgument,
+			"node %s was created on host %s, and its files are not on %s, where the hostfile places it; use a hostfile that lists the cluster's hosts in their original order, or choose another directory",
+			id, old, hosts[id])
 	}
 	return nil
 }
@@ -150,9 +179,8 @@ func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string
 	}
 
 	// The hostfile does not list the node's last host, but `node add HOST` does not require that.
-	_, agentErr := l.ensureAgent(ctx, a.Host)
-	if agentErr == nil {
-		return a.Host, nil
+	if err := l.startAgents(ctx, []string{a.Host}); err != nil || l.whyUnreachable(a.Host) == nil {
+		return a.Host, err
 	}
 
 	// That host is unreachable. Accept a listed host if it is the only one that has the node's files.
@@ -164,16 +192,16 @@ func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string
 		}
 	}
 	if len(holders) != 1 {
-		return "", agentErr
+		return a.Host, nil // the node stays dead until that host is back
 	}
 	return slices.Collect(maps.Keys(holders))[0], nil
 }
 
-// hasAgent reports whether a host's agent is running.
-func (l *Launcher) hasAgent(host string) bool {
+// whyUnreachable returns why a host's agent could not be started, or nil if it runs or has not been tried.
+func (l *Launcher) whyUnreachable(host string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.agents[host] != nil
+	return l.unreachable[host]
 }
 
 // hasFilesOf reports whether a host had a node's files when its host agent started.

@@ -83,6 +83,14 @@ func TestRenamedHosts(t *testing.T) {
 	fails("h-x h-a h-c", "the files of node 0 are on host h-a")
 	fails("h-a empty-1 empty-2", "node 1 was created on host h-b")
 	fails("", "node 0 was created on host h-a")
+	fails("h-a off-1 off-2", "its files cannot be checked")
+
+	// A host that is down does not stop the start, even if it has a new name, or only an added node.
+	rename("h-x", "off-x")
+	rename("h-y", "off-y")
+	starts("h-a h-x h-c", "h-a:alive h-x:dead h-c:alive h-x:dead h-y:dead")
+	rename("off-x", "h-x")
+	rename("off-y", "h-y")
 
 	rename("h-x", "h-z")
 	starts("h-a h-z empty-1", "h-a:alive h-z:alive empty-1:dead h-z:alive h-y:alive")

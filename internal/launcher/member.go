@@ -45,8 +45,7 @@ type State struct {
 	Work        string         `json:"work,omitempty"` // its long-running task, such as loading a snapshot
 }
 
-// member is the launcher's record of a node. Launcher.mu guards it, except for id, host and httpListen, which never change, and
-// listen, which does not change once the node has been started.
+// member is the launcher's record of a node. Launcher.mu guards it, except for id, host and httpListen, which never change.
 //
 // The record outlives the node's processes. A run passes through these functions:
 //
@@ -200,7 +199,7 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 		l.mu.Unlock()
 		return message.Errorf(message.AlreadyDead, "node %s was killed before it could start", m.id)
 	}
-	a := l.agents[m.host]
+	a, err := l.agentOf(m.host)
 	run := m.run
 	config := l.nodeConfig(m, listen, httpListen)
 	req := agentRequest{
@@ -215,7 +214,6 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	l.mu.Unlock()
 
 	var r agentReport
-	err := l.errIfClosing(a == nil) // without a host agent, the node cannot start
 	if err == nil {
 		r, err = a.call(ctx, req)
 	}
@@ -289,9 +287,7 @@ func (l *Launcher) handleReport(a *agentConn, r agentReport) {
 			l.handleNodeLine(a, m, r.Line)
 		case eventExited:
 			notice = l.handleExit(m, r)
-			if len(l.state.Settings.Topology) > 0 && !l.closing {
-				l.tasks.Go(l.sendPeers) // so that the other nodes stop relaying through it
-			}
+			l.rerouteRelays()
 		}
 		l.wake()
 	}
@@ -299,6 +295,14 @@ func (l *Launcher) handleReport(a *agentConn, r agentReport) {
 
 	if notice != "" {
 		l.cfg.Notice(notice)
+	}
+}
+
+// rerouteRelays tells the nodes of a cluster with a topology which ones are dead, so that they stop relaying through those. l.mu
+// is held.
+func (l *Launcher) rerouteRelays() {
+	if len(l.state.Settings.Topology) > 0 && !l.closing {
+		l.tasks.Go(l.sendPeers)
 	}
 }
 
@@ -393,7 +397,7 @@ func (l *Launcher) hostAddress(host string) string {
 
 // handleExit records that a node's process has exited. It returns a notice for the user if the exit was unexpected. l.mu is held.
 func (l *Launcher) handleExit(m *member, r agentReport) string {
-	reason := r.Text // the exit status; r.Last is the end of its error output
+	reason := r.Text // the exit status; r.Last is from its error output
 	switch {
 	case m.failure != nil:
 		reason = m.failure.Error()
@@ -410,31 +414,6 @@ func (l *Launcher) handleExit(m *member, r agentReport) string {
 		return ""
 	}
 	return fmt.Sprintf("node %s (process %d) died: %s", m.id, pid, reason)
-}
-
-// handleAgentExit records that a host agent has exited, and marks its nodes as dead.
-func (l *Launcher) handleAgentExit(a *agentConn) {
-	l.mu.Lock()
-	notice := ""
-	if l.agents[a.host] == a { // otherwise it was never registered, or its exit has been handled
-		if !l.closing { // during Close, the exit is expected
-			delete(l.agents, a.host)
-			notice = fmt.Sprintf("the nodes on host %s are down, because its host agent exited", a.host)
-			if last := a.lastOutput.String(); last != "" {
-				notice += ": " + last
-			}
-		}
-		for _, m := range l.nodes {
-			if m.host == a.host && m.state != Dead {
-				m.markDead("the host agent on " + a.host + " exited")
-			}
-		}
-		l.wake()
-	}
-	l.mu.Unlock()
-	if notice != "" {
-		l.cfg.Notice(notice)
-	}
 }
 
 // sendPeers sends every node the addresses of all nodes, and the injected faults that affect it.

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -102,6 +101,10 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 		return client.Node{}, err
 	}
 
+	if _, err := l.ensureAgent(ctx, admission.Host); err != nil { // a host that is down must not gain a member
+		return client.Node{}, err
+	}
+
 	zone = cmp.Or(zone, l.cfg.zoneOf(admission.Host))
 	progress("registering the new node in the directory")
 	id, err := directory.Admit(ctx, message.Node{
@@ -120,9 +123,8 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	}
 
 	if err := l.bringUp(ctx, m, progress); err != nil {
-		text := fmt.Sprintf("node %s was admitted but has not joined yet: %v; run `revive %s` to restart it, or `node remove %s` to remove it",
-			id, err, id, id)
-		return client.Node{}, &message.Error{Code: message.CodeOf(err), Text: text, Err: err}
+		return client.Node{}, fmt.Errorf("node %s was admitted but has not joined yet: %w; run `revive %[1]s` to restart it, or `node remove %[1]s` to remove it",
+			id, err)
 	}
 
 	l.mu.Lock()
@@ -275,14 +277,12 @@ func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, err
 	m := &member{
 		id:         id,
 		host:       a.Host,
+		dir:        l.nodeDir(a.Host, id),
 		state:      Dead,
 		since:      time.Now(),
 		reason:     "not started yet",
 		listen:     listen,
 		httpListen: httpListen,
-	}
-	if root := l.roots[a.Host]; root != "" {
-		m.dir = filepath.Join(root, "node-"+id.String())
 	}
 	l.nodes = append(l.nodes, m)
 	slices.SortFunc(l.nodes, func(a, b *member) int { return int(a.id) - int(b.id) })
@@ -292,18 +292,13 @@ func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, err
 
 // bringUp starts a new node and waits until it has joined.
 func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)) error {
-	l.agentStartMu.Lock()
-	_, err := l.ensureAgent(ctx, m.host)
-	l.agentStartMu.Unlock()
-	if err == nil {
-		err = l.resolveAddress(ctx, m.host)
-	}
+	err := l.reachHost(ctx, m.host)
 	if err != nil {
 		return err
 	}
 
 	l.mu.Lock()
-	if err := m.revivable(); err != nil { // it must still be dead; someone may have revived it since it was recorded
+	if _, err := l.revivable(m.id); err != nil { // it must still be dead; someone may have revived it since it was recorded
 		l.mu.Unlock()
 		return err
 	}
@@ -607,9 +602,7 @@ func (l *Launcher) finishRemoval(id message.NodeID) error {
 	m.killing = true // makes its exit an expected one
 	l.mu.Unlock()
 
-	l.agentStartMu.Lock()
 	a, err := l.ensureAgent(l.stopping, m.host)
-	l.agentStartMu.Unlock()
 
 	// Save the removal even if the host agent cannot be reached.
 	l.mu.Lock()

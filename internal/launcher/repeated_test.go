@@ -48,13 +48,13 @@ func TestTopologyEntriesThatDisagree(t *testing.T) {
 		}
 		for _, order := range bothOrders {
 			text := graph(order, c.a, c.b)
-			if edges, _, err := ParseTopology("net.dot", text, 2); err == nil || !strings.Contains(err.Error(), "here, but") {
-				t.Errorf("%s: got %v, %v; want a refusal that names both latencies", text, edges, err)
+			if got, err := ParseTopology("net.dot", text, 2); err == nil || !strings.Contains(err.Error(), "here, but") {
+				t.Errorf("%s: got %v, %v; want a refusal that names both latencies", text, got, err)
 			}
 		}
 		text := graph(bothOrders[0], c.a, c.a)
-		if edges, _, err := ParseTopology("net.dot", text, 2); err != nil || len(edges) != 1 || edges[0].LatencyUS != 1000 {
-			t.Errorf("%s: got %v, %v; want one edge of 1ms", text, edges, err)
+		if got, err := ParseTopology("net.dot", text, 2); err != nil || len(got.Edges) != 1 || got.Edges[0].LatencyUS != 1000 {
+			t.Errorf("%s: got %v, %v; want one edge of 1ms", text, got, err)
 		}
 	}
 }

@@ -17,7 +17,7 @@ var restartBackoff = backoff.Exponential{First: 250 * time.Millisecond, Max: 30 
 type restarts struct {
 	killed   bool          // a command killed its last run
 	handled  uint64        // the last run whose end has been dealt with
-	due      time.Time     // of the next restart; zero if none is planned
+	due      time.Time     // of the next restart, until the node starts; zero if none is planned
 	delay    time.Duration // before the last restart
 	reviving bool          // a restart is under way
 }
@@ -60,7 +60,6 @@ func (l *Launcher) startDueRestarts() (next time.Time, notices []string) {
 		switch due := m.restarts.due; {
 		case due.IsZero(): // it stays dead
 		case !due.After(time.Now()):
-			m.restarts.due = time.Time{}
 			m.restarts.reviving = true
 			l.tasks.Go(func() { l.restart(m) }) // ends when the node has caught up or cannot, or with the launcher
 		case next.IsZero() || due.Before(next):
@@ -85,16 +84,30 @@ func (m *member) planRestart() string {
 		return fmt.Sprintf("node %s will not be restarted: %s", m.id, m.reason)
 	}
 
+	r.postpone()
+	return fmt.Sprintf("restarting node %s in %v", m.id, r.delay)
+}
+
+// postpone plans the next attempt.
+func (r *restarts) postpone() {
 	r.delay = restartBackoff.Next(r.delay) // markDead has reset the delay if the last run was stable
 	r.due = time.Now().Add(r.delay)
-	return fmt.Sprintf("restarting node %s in %v", m.id, r.delay)
 }
 
 // restart revives a crashed node, and tells the user the outcome.
 func (l *Launcher) restart(m *member) {
-	const wipe = false
-	err := l.Revive(l.stopping, m.id, wipe, nil)
+	// Reaching the host may take long, and a user may kill or revive the node meanwhile.
+	err := l.reachHost(l.stopping, m.host)
+	l.mu.Lock()
+	wanted := !m.restarts.due.IsZero()
+	l.mu.Unlock()
+	if wanted && err == nil {
+		const wipe = false
+		err = l.Revive(l.stopping, m.id, wipe, nil)
+	}
+
 	switch code := message.CodeOf(err); {
+	case !wanted:
 	case err == nil:
 		l.cfg.Notice(fmt.Sprintf("node %s was restarted and has caught up", m.id))
 	case l.stopping.Err() == nil && code != message.AlreadyAlive: // AlreadyAlive: a user has revived it
@@ -104,6 +117,9 @@ func (l *Launcher) restart(m *member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m.restarts.reviving = false
+	if !m.restarts.due.IsZero() { // no run has begun
+		m.restarts.postpone()
+	}
 	l.wake() // so that supervise plans another restart if the node is dead again
 }
 

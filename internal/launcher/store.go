@@ -386,3 +386,11 @@ func StoredSettings(dir string) (message.Settings, bool, error) {
 	}
 	return k.Settings, true, nil
 }
+
+// HasRemoteHosts reports whether the cluster in a data directory has nodes on other machines.
+func HasRemoteHosts(dir string) bool {
+	path := filepath.Join(dir, clusterFile)
+	b, _ := os.ReadFile(path) // decodeState refuses an empty file
+	k, err := decodeState(dir, path, b)
+	return err == nil && slices.ContainsFunc(k.ids(), func(id message.NodeID) bool { return !isLocal(k.host(id)) })
+}

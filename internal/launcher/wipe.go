@@ -22,14 +22,8 @@ const (
 // checkWipe waits briefly for an election, but never for nodes to return. A request keeps running after its client has given up,
 // so a long wait could end in a wipe that nobody expects any more.
 func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
-	l.mu.Lock()
-	m, err := l.member(id)
-	if err == nil {
-		err = m.revivable()
-	}
-	l.mu.Unlock()
-	if err != nil || l.cfg.LeaderlessOwners == nil { // without that hook, there is no way to check
-		return err
+	if l.cfg.LeaderlessOwners == nil { // without that hook, there is no way to check
+		return nil
 	}
 
 	if err := l.verifySnapshots(ctx); err != nil {

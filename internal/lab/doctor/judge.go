@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -87,6 +88,15 @@ type Limits struct {
 	Files  uint64 // open files
 	Memory uint64 // bytes that are available; 0 if it is not known
 	Cores  int
+
+	// Threads are the limits on processes, which count each thread. There are none if the system sets or reports none.
+	Threads []ThreadLimit
+}
+
+// ThreadLimit is a limit on processes and threads.
+type ThreadLimit struct {
+	Limit, Used uint64
+	OfGroup     bool // it is that of a control group, and not the user's
 }
 
 // Tool is an optional external program.
@@ -103,7 +113,7 @@ type Paging struct{ Err string }
 // Host is a line of the hostfile.
 type Host struct {
 	Name string
-	Err  string // why it cannot be reached
+	Err  string // why dmalloc cannot be started there
 }
 
 // Cluster is the status that a running cluster reported.
@@ -134,6 +144,8 @@ const (
 	nodeDisk        = 512 << 10              // the most disk space that such a node uses
 	diskTimes       = 4                      // disk use relative to the data: a log of twice its size, and two snapshots
 	logsDisk        = 512 << 20              // bytes: four uncompacted logs of two files each
+	threadsBase     = 32                     // threads of the launcher and its host agent
+	threadsPerNode  = 16                     // of a node under load, and those with which its host agent waits for it
 	filesBase       = 256                    // open files needed regardless of the number of nodes
 	filesPerNode    = 8                      // connections, logs and pipes that grow with the number of nodes
 	maxClockOffset  = 500 * time.Millisecond // a larger offset between a node's clock and this machine's gives a warning
@@ -285,13 +297,13 @@ func clock(f Facts) []Finding {
 	return []Finding{finding("clock", Pass, "", "the monotonic clock and the wall clock agree")}
 }
 
-// limits checks that the machine has enough file descriptors, memory and cores for its nodes.
+// limits checks that the machine has enough file descriptors, threads, memory and cores for its nodes.
 func limits(f Facts) (out []Finding) {
 	l := f.Limits
 	if l == nil {
 		return nil
 	}
-	out = append(out, fileLimit(l.Files, f.Nodes))
+	out = append(out, fileLimit(l.Files, f.Nodes), threadLimit(l.Threads, f.Nodes))
 	if l.Memory > 0 {
 		out = append(out, memoryLimit(l.Memory, f.Nodes))
 	}
@@ -311,6 +323,30 @@ func fileLimit(limit uint64, nodes int) Finding {
 	}
 	return finding("files", Pass, "", "the open file limit is %d; required for %s: up to %d",
 		limit, plural.Count(nodes, "node"), want)
+}
+
+// threadLimit judges the limit that leaves the fewest threads.
+func threadLimit(all []ThreadLimit, nodes int) Finding {
+	if len(all) == 0 {
+		return finding("processes", Pass, "", "no limit on processes and threads was found")
+	}
+	free := func(l ThreadLimit) uint64 { return l.Limit - min(l.Used, l.Limit) }
+	l := slices.MinFunc(all, func(a, b ThreadLimit) int { return cmp.Compare(free(a), free(b)) })
+	want := threadsBase + threadsPerNode*uint64(max(nodes, 1))
+
+	level := Warn
+	advice := fmt.Sprintf("raise the limit: ulimit -u %d", l.Used+want)
+	if l.OfGroup {
+		advice = fmt.Sprintf("raise the control group's limit to %d, with TasksMax in systemd or --pids-limit in Docker", l.Used+want)
+	}
+	switch {
+	case free(l) >= want:
+		level, advice = Pass, ""
+	case free(l) < want/2:
+		level = Fail
+	}
+	return finding("processes", level, advice, "the limit on processes and threads is %d, of which %d are free; required for %s: up to %d",
+		l.Limit, free(l), plural.Count(nodes, "node"), want)
 }
 
 func memoryLimit(available uint64, nodes int) Finding {
@@ -364,12 +400,11 @@ func hosts(f Facts) (out []Finding) {
 	}
 	for _, h := range f.Hosts {
 		if h.Err == "" {
-			out = append(out, finding("host "+h.Name, Pass, "", "reachable"))
+			out = append(out, finding("host "+h.Name, Pass, "", "reachable, and dmalloc starts there"))
 			continue
 		}
-		const advice = "the remote shell must connect without prompting, for a password or anything else; " +
-			"test it manually, or choose another with --agent"
-		out = append(out, finding("host "+h.Name, Fail, advice, "unreachable: %s", h.Err))
+		const advice = "the remote shell must connect without prompting, and find dmalloc; see --agent and --remote-binary"
+		out = append(out, finding("host "+h.Name, Fail, advice, "%s", h.Err))
 	}
 	return out
 }

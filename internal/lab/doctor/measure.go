@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/server/company/spill"
+	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/sys/graphviz"
 	"dmalloc/internal/sys/localhost"
 	"dmalloc/internal/sys/platform"
@@ -121,7 +123,30 @@ func MeasureLimits() *Limits {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err == nil {
 		l.Files = files.Cur
 	}
+
+	root := os.DirFS("/")
+	for limit, used := range cgroup.Tasks(root, uint64(os.Getpid())) {
+		l.Threads = append(l.Threads, ThreadLimit{Limit: limit, Used: used, OfGroup: true})
+	}
+	// The kernel exempts root. Only Linux counts threads, and only there can they be counted.
+	var processes unix.Rlimit
+	err := unix.Getrlimit(unix.RLIMIT_NPROC, &processes)
+	if used := threadsOf(root, os.Getuid()); err == nil && processes.Cur != unix.RLIM_INFINITY && os.Getuid() != 0 && used > 0 {
+		l.Threads = append(l.Threads, ThreadLimit{Limit: processes.Cur, Used: used})
+	}
 	return l
+}
+
+// threadsOf counts the threads of a user's processes. root is the root directory.
+func threadsOf(root fs.FS, uid int) (threads uint64) {
+	files, _ := fs.Glob(root, "proc/[0-9]*/status")
+	for _, file := range files {
+		status, _ := fs.ReadFile(root, file) // the process may have ended
+		if strings.Contains(string(status), fmt.Sprintf("\nUid:\t%d\t", uid)) {
+			threads += uint64(cgroup.Number(root, file, "Threads:"))
+		}
+	}
+	return threads
 }
 
 // availableMemory returns MemAvailable in bytes, or 0 if the system does not report it.

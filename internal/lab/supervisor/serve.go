@@ -24,7 +24,7 @@ func Serve(argv []string) error {
 	exited := make(chan os.Signal, 1)
 	quit := make(chan os.Signal, 1)
 	signal.Notify(exited, syscall.SIGCHLD)
-	signal.Notify(quit, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+	signal.Notify(quit, platform.StopSignals(os.Interrupt)...)
 
 	pid, err := launch(argv)
 	if err != nil {

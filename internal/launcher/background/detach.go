@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/platform"
 )
 
 // childVariable is an environment variable that tells a process that Start has started it. Its value is Start's note.
@@ -39,7 +41,7 @@ func Start(note string) (report []byte, err error) {
 	}
 
 	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	signal.Notify(signals, platform.StopSignals(os.Interrupt)...)
 	defer signal.Stop(signals)
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("cannot start the launcher: %w", err)

@@ -9,6 +9,7 @@
 //	os_linux.go    what even the fallbacks cannot share: constants, the boot ID, and the call that makes a file durable
 //	os_darwin.go
 //	core_*.go      core dumps, for each system
+//	signals.go     shared by all systems
 //	os_windows.go  the few functions that the client needs
 //
 // A fallback may be slower or know less, but it never weakens the durability of persistent data. docs/reference/platforms.md

@@ -35,6 +35,9 @@ func clusterLimits() area {
 		{what: "length of a hostfile line", source: "internal/launcher maxHostLine", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
 			return u.up("-n", "1", "--hostfile", u.file("hostfile", padded("localhost slots=1", n)+"\n"))
 		}},
+		{what: "hosts in a hostfile", source: "internal/launcher maxHosts", beyond: notStarted, try: func(u *user, n int) refusal {
+			return u.up("-n", "1", "--hostfile", u.file("hostfile", fmt.Sprintf("localhost\nunused[2-%d]\n", n)))
+		}},
 		{what: "size of a network topology (DOT) file", source: "internal/launcher maxDot", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
 			if n > 64<<20 {
 				return u.up("/dev/zero") // which has no size, and no end

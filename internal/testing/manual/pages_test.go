@@ -27,7 +27,7 @@ func TestPagesKinds(t *testing.T) {
 				}
 			}
 		case b.Kind == "dot":
-			if _, _, err := launcher.ParseTopology(b.Page, b.Text(), 0); err != nil {
+			if _, err := launcher.ParseTopology(b.Page, b.Text(), 0); err != nil {
 				t.Errorf("%s: %v", b, err)
 			}
 		case !slices.Contains([]string{"text", "dmalloc", "console", "sh", "go", "c", "python", "js"}, b.Kind):
@@ -45,7 +45,7 @@ func TestPagesNetworks(t *testing.T) {
 				continue
 			}
 			networks++
-			if _, _, err := launcher.ParseTopology(b.Page, line, 0); err != nil || unquoted.MatchString(line) {
+			if _, err := launcher.ParseTopology(b.Page, line, 0); err != nil || unquoted.MatchString(line) {
 				t.Errorf("%s: %s (%v)", b.Page, line, err)
 			}
 		}

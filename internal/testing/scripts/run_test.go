@@ -154,3 +154,20 @@ func TestTestScriptSharesTheBuild(t *testing.T) {
 		}
 	}
 }
+
+// The default number of nodes is that of `dmalloc up`, which also knows the data directory.
+func TestArguments(t *testing.T) {
+	for _, c := range []struct{ args, env, want string }{
+		{"5", "", "go1.27.3 up -n 5 "},
+		{"--data heap", "", "go1.27.3 up --hostfile "},
+		{"5", "OMPI_COMM_WORLD_RANK=0", "go1.27.3 up -n 5 "},
+		{"5", "OMPI_COMM_WORLD_RANK=1", ""},
+	} {
+		cmd := runSh(t, map[string]string{"first": "go1.27.3"}, strings.Fields(c.env)...)
+		cmd.Args = append(cmd.Args[:1], strings.Fields(c.args)...)
+		out, err := cmd.CombinedOutput()
+		if err != nil || !strings.HasPrefix(string(out), c.want) || (c.want == "" && len(out) > 0) {
+			t.Errorf("%s ./run.sh %s: %q, %v; want %q", c.env, c.args, out, err, c.want)
+		}
+	}
+}
