@@ -109,6 +109,8 @@ func TestBrowserWritesOnlyToItsOwnAllocation(t *testing.T) {
 		b.until("a pending write", `document.querySelector("#raft-written").textContent.includes("is pending")`)
 		l.must("raft release")
 		b.until(outcome, fmt.Sprintf(`document.querySelector("#raft-written").textContent.includes(%q)`, outcome))
+		// Otherwise the next click could aim at this hold's button, just before the page hides it.
+		b.until("the end of the hold", `document.querySelector("#raft-hold").hidden`)
 	}
 
 	write("The write of 1 has succeeded")

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"testing"
 )
 
 const (
@@ -32,10 +33,15 @@ type sshSite struct {
 	hosts  []*sshHost
 }
 
-func newSSHSite(s *site) *sshSite {
+// inSSHSite is inSite for a test that needs an sshSite.
+func inSSHSite(t *testing.T, body func(*sshSite)) {
 	if _, err := os.Stat(sshd); err != nil {
-		s.t.Fatalf("this test requires OpenSSH's server: %v", err)
+		t.Skipf("OpenSSH's server is not installed: %v", err)
 	}
+	inSite(t, func(s *site) { body(newSSHSite(s)) })
+}
+
+func newSSHSite(s *site) *sshSite {
 	lab := &sshSite{site: s, laptop: s.newSSHHost("laptop")}
 	s.sh(`ssh-keygen -q -t ed25519 -N '' -f "$1/.ssh/id_ed25519"; echo 'node[1-3]' >"$1/hosts"`, lab.laptop.path("/root"))
 	for i := range 3 {

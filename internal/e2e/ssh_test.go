@@ -36,8 +36,7 @@ func (lab *sshSite) expectNoFiles() {
 }
 
 func TestSSHLogins(t *testing.T) {
-	inSite(t, func(s *site) {
-		lab := newSSHSite(s)
+	inSSHSite(t, func(lab *sshSite) {
 		refused := func(says string, args ...string) {
 			t.Helper()
 			expect(t, lab.up(append(args, "-c", "t")...), exitNoCluster, says)
@@ -47,12 +46,12 @@ func TestSSHLogins(t *testing.T) {
 		refused("not executable at /opt/dmalloc", "--remote-binary", "/opt/dmalloc")
 		lab.trust(lab.hosts[:2]...)
 		refused("node3: its host key is not known yet; run `ssh node3 true`")
-		s.sh(`echo "node3 $(cat "$1/etc/host_key.pub")" >>"$1/root/.ssh/known_hosts"`, lab.laptop.root)
+		lab.sh(`echo "node3 $(cat "$1/etc/host_key.pub")" >>"$1/root/.ssh/known_hosts"`, lab.laptop.root)
 		refused("node3: its host key has changed")
 		lab.trust(lab.hosts...)
-		s.sh(`cd "$1"; mv authorized_keys aside`, lab.hosts[0].path("/root/.ssh"))
+		lab.sh(`cd "$1"; mv authorized_keys aside`, lab.hosts[0].path("/root/.ssh"))
 		refused("ssh-copy-id")
-		s.sh(`cd "$1"; mv aside authorized_keys`, lab.hosts[0].path("/root/.ssh"))
+		lab.sh(`cd "$1"; mv aside authorized_keys`, lab.hosts[0].path("/root/.ssh"))
 
 		expect(t, lab.dmalloc("doctor", "--hostfile", "hosts"), exitOK, "PASS  host node3")
 		expect(t, lab.up("-c", "m 5; w _ 5 hello; r _ 5"), exitOK, "(only on host node1;")
@@ -60,26 +59,25 @@ func TestSSHLogins(t *testing.T) {
 
 		t.Log("the launcher is killed")
 		lab.drive().must("pause 1")
-		s.output(lab.laptop.exec("pkill", "-KILL", "--full", "^"+installedPath+" up"))
+		lab.output(lab.laptop.exec("pkill", "-KILL", "--full", "^"+installedPath+" up"))
 		lab.awaitIdle()
 		lab.expectNoFiles()
 	})
 }
 
 func TestSSHHostLosesPower(t *testing.T) {
-	inSite(t, func(s *site) {
-		lab := newSSHSite(s)
+	inSSHSite(t, func(lab *sshSite) {
 		victim := lab.hosts[2]
 		awaitLog := func(text string, count int) {
 			t.Helper()
-			s.await(text, func() error {
+			lab.await(text, func() error {
 				if log := string(read(t, lab.laptop.path("/root/heap/launcher.log"))); strings.Count(log, text) < count {
 					return errors.New(log)
 				}
 				return nil
 			})
 		}
-		s.output(lab.up("--detach", "--data", "heap", "--replace-after", "never"))
+		lab.output(lab.up("--detach", "--data", "heap", "--replace-after", "never"))
 		lab.shell("m 5 as greeting; w _ 5 hello")
 
 		t.Log("the host reboots")
@@ -93,7 +91,7 @@ func TestSSHHostLosesPower(t *testing.T) {
 		if nodes := lab.shell("set output csv; nodes"); !strings.Contains(nodes, "\n2,dead") {
 			t.Errorf("the nodes are:\n%s", nodes)
 		}
-		s.output(lab.dmalloc("down", "--data", "heap"))
+		lab.output(lab.dmalloc("down", "--data", "heap"))
 
 		t.Log("the cluster starts without the host")
 		l := lab.drive("--data", "heap")
@@ -109,18 +107,19 @@ func TestSSHHostLosesPower(t *testing.T) {
 		l.must("revive 2")
 		l.must("kill 0")
 		l.expectGreeting()
-		l.exit()
+		lab.check(l.in.Close())
+		_ = l.cmd.Wait() // its status is that of `node add`
+		t.Logf("the launcher said:\n%s", l.err)
 		if !strings.Contains(l.err.String(), "run `revive 2`") {
-			t.Errorf("the launcher said:\n%s", l.err)
+			t.Error("the launcher did not say how to bring the node back")
 		}
 		lab.awaitIdle()
 	})
 }
 
 func TestSSHLauncherLosesPower(t *testing.T) {
-	inSite(t, func(s *site) {
-		lab := newSSHSite(s)
-		start := func() { s.output(lab.up("--detach", "--data", "heap", "--port", "7000")) }
+	inSSHSite(t, func(lab *sshSite) {
+		start := func() { lab.output(lab.up("--detach", "--data", "heap", "--port", "7000")) }
 		start()
 		lab.shell("m 5 as greeting; w _ 5 hello")
 
@@ -146,21 +145,20 @@ func TestSSHLauncherLosesPower(t *testing.T) {
 
 // LAUNCHER10: a temporary cluster keeps its data while the launcher's machine sleeps.
 func TestSSHLaptopSleeps(t *testing.T) {
-	inSite(t, func(s *site) {
-		lab := newSSHSite(s)
+	inSSHSite(t, func(lab *sshSite) {
 		for _, h := range lab.hosts { // by default, a host gives up a connection after 15 minutes
-			s.output(h.command("sh", "-c", "echo 4 >/proc/sys/net/ipv4/tcp_retries2"))
+			lab.output(h.command("sh", "-c", "echo 4 >/proc/sys/net/ipv4/tcp_retries2"))
 		}
 		l := lab.drive()
 		l.must("m 5 as greeting")
 		l.must("w _ 5 hello")
 		sleep := func() {
-			s.output(lab.laptop.exec("pkill", "-STOP", "--exact", "dmalloc|ssh"))
+			lab.output(lab.laptop.exec("pkill", "-STOP", "--exact", "dmalloc|ssh"))
 			lab.laptop.connect(false)
 			lab.awaitIdle()
 			lab.laptop.connect(true)
-			s.output(lab.laptop.exec("pkill", "-CONT", "--exact", "dmalloc|ssh"))
-			s.check(l.cmd.Process.Signal(syscall.SIGCONT)) // nsenter has stopped with its child
+			lab.output(lab.laptop.exec("pkill", "-CONT", "--exact", "dmalloc|ssh"))
+			lab.check(l.cmd.Process.Signal(syscall.SIGCONT)) // nsenter has stopped with its child
 			l.until("the loss of all nodes", func() bool { return l.states() == "dead dead dead" })
 		}
 
