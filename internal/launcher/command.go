@@ -175,6 +175,14 @@ func (l *Launcher) changeRunState(
 // held between those steps, so the node may be killed or revived again meanwhile. Each start of a node is a run, and gets a new
 // number in m.run. If that number has changed, another call has taken over the node, and this one must leave its state alone.
 func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, progress func(string)) error {
+	return l.reviveIf(ctx, id, wipe, progress, func() bool { return true })
+}
+
+// errUnwanted is the result of reviveIf for a node that is to stay dead after all.
+var errUnwanted = errors.New("the node is to stay dead")
+
+// reviveIf implements Revive. It calls wanted, with l.mu held, just before it claims the node.
+func (l *Launcher) reviveIf(ctx context.Context, id message.NodeID, wipe bool, progress func(string), wanted func() bool) error {
 	if progress == nil {
 		progress = func(string) {}
 	}
@@ -195,7 +203,11 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 
 	// Claim the node, by making it Starting under a new run number.
 	l.mu.Lock()
-	if _, err := l.revivable(id); err != nil {
+	_, err = l.revivable(id)
+	if err == nil && !wanted() {
+		err = errUnwanted
+	}
+	if err != nil {
 		l.mu.Unlock()
 		return err
 	}

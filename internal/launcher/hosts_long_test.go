@@ -3,6 +3,7 @@
 package launcher
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -26,7 +27,7 @@ type switchedHosts struct {
 func newSwitchedHosts(t *testing.T, data string) (*switchedHosts, Config) {
 	h := &switchedHosts{t: t, dir: t.TempDir()}
 	shell := filepath.Join(h.dir, "shell")
-	script := fmt.Sprintf("#!/bin/sh\n[ ! -e %[1]s/$1 ] || { echo No route to host >&2; exit 255; }\nshift\nexec \"$@\"\n", h.dir)
+	script := fmt.Sprintf("#!/bin/sh\nwhile [ -e %[1]s/slow ]; do sleep 0.01; done\n[ ! -e %[1]s/$1 ] || { echo No route to host >&2; exit 255; }\nshift\nexec \"$@\"\n", h.dir)
 	if err := os.WriteFile(shell, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -136,6 +137,30 @@ func TestRestartWaitsForAHost(t *testing.T) {
 
 	h.turnOff()
 	eventually(t, "the restart", func() bool { return h.count("node 4 was restarted") == 1 })
+	wantStates(t, l, "alive alive alive alive alive dead")
+}
+
+func TestKillDuringTheLoginOfARestart(t *testing.T) {
+	setUpProcesses(t)
+	h, c := newSwitchedHosts(t, filepath.Join(t.TempDir(), "data"))
+	c.Restart = true
+	l := start(t, c)
+	reviving := func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.nodes[5].restarts.reviving
+	}
+
+	slow := filepath.Join(h.dir, "slow")
+	if err := os.WriteFile(slow, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	h.drop(l, "c")
+	eventually(t, "the login", reviving)
+	if err := errors.Join(l.Kill(testContext(t), 5), os.Remove(slow)); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the end of both attempts", func() bool { return !reviving() && h.count("node 4 was restarted") == 1 })
 	wantStates(t, l, "alive alive alive alive alive dead")
 }
 

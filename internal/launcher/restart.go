@@ -96,18 +96,12 @@ func (r *restarts) postpone() {
 
 // restart revives a crashed node, and tells the user the outcome.
 func (l *Launcher) restart(m *member) {
-	// Reaching the host may take long, and a user may kill or revive the node meanwhile.
-	err := l.reachHost(l.stopping, m.host)
-	l.mu.Lock()
-	wanted := !m.restarts.due.IsZero()
-	l.mu.Unlock()
-	if wanted && err == nil {
-		const wipe = false
-		err = l.Revive(l.stopping, m.id, wipe, nil)
-	}
-
+	// Reaching the host may take long, and a user may kill the node meanwhile.
+	stillDue := func() bool { return !m.restarts.due.IsZero() }
+	const wipe = false
+	err := l.reviveIf(l.stopping, m.id, wipe, nil, stillDue)
 	switch code := message.CodeOf(err); {
-	case !wanted:
+	case err == errUnwanted:
 	case err == nil:
 		l.cfg.Notice(fmt.Sprintf("node %s was restarted and has caught up", m.id))
 	case l.stopping.Err() == nil && code != message.AlreadyAlive: // AlreadyAlive: a user has revived it
@@ -117,7 +111,7 @@ func (l *Launcher) restart(m *member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m.restarts.reviving = false
-	if !m.restarts.due.IsZero() { // no run has begun
+	if stillDue() { // no run has begun
 		m.restarts.postpone()
 	}
 	l.wake() // so that supervise plans another restart if the node is dead again
