@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -117,10 +118,7 @@ func (l *Launcher) reportUnreachableHosts() {
 
 // nodeList names some nodes, as in "node 2" or "nodes 2, 3".
 func nodeList(ids []string) string {
-	if len(ids) == 1 {
-		return "node " + ids[0]
-	}
-	return "nodes " + strings.Join(ids, ", ")
+	return plural.Noun(len(ids), "node") + " " + strings.Join(ids, ", ")
 }
 
 // returnAdvice says how the nodes of a host that is down come back.
