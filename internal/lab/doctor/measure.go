@@ -128,13 +128,23 @@ func MeasureLimits() *Limits {
 	for limit, used := range cgroup.Tasks(root, uint64(os.Getpid())) {
 		l.Threads = append(l.Threads, ThreadLimit{Limit: limit, Used: used, OfGroup: true})
 	}
-	// The kernel exempts root. Only Linux counts threads, and only there can they be counted.
 	var processes unix.Rlimit
-	err := unix.Getrlimit(unix.RLIMIT_NPROC, &processes)
-	if used := threadsOf(root, os.Getuid()); err == nil && processes.Cur != unix.RLIM_INFINITY && os.Getuid() != 0 && used > 0 {
-		l.Threads = append(l.Threads, ThreadLimit{Limit: processes.Cur, Used: used})
+	if err := unix.Getrlimit(unix.RLIMIT_NPROC, &processes); err == nil {
+		l.Threads = append(l.Threads, userThreadLimit(root, os.Getuid(), processes.Cur)...)
 	}
 	return l
+}
+
+// userThreadLimit returns a user's limit on processes, or nothing if it does not limit threads. root is the root directory.
+func userThreadLimit(root fs.FS, uid int, limit uint64) []ThreadLimit {
+	if uid == 0 || limit == unix.RLIM_INFINITY { // the kernel exempts root
+		return nil
+	}
+	used := threadsOf(root, uid)
+	if used == 0 { // only Linux lists threads in /proc, and only its limit counts them
+		return nil
+	}
+	return []ThreadLimit{{Limit: limit, Used: used}}
 }
 
 // threadsOf counts the threads of a user's processes. root is the root directory.
