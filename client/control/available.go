@@ -14,10 +14,10 @@ import (
 // availabilityInterval is how often WhileAvailable checks the cluster.
 const availabilityInterval = time.Second
 
-// WhileAvailable runs a change of membership, which may take any time to copy data. It stops waiting once the directory or a company
-// of the node has been unavailable for the step timeout of ctx, or the node's removal has been stuck for that long. The step
-// timeout (wait.Step) limits one period of waiting, and not the whole call. node may be NoNode. The shell and the HTTP server
-// use WhileAvailable.
+// WhileAvailable runs a change of membership, which may take any time to copy data. It stops waiting once the directory, a company
+// of the node, or registers that must move have been unavailable for the step timeout of ctx, or the node's removal has been stuck
+// for that long. The step timeout (wait.Step) limits one period of waiting, and not the whole call. node may be NoNode. The shell
+// and the HTTP server use WhileAvailable.
 func WhileAvailable(
 	ctx context.Context,
 	status func(context.Context) (health.Report, error),
