@@ -31,6 +31,15 @@ install_node_modules() {
 # build_program builds $work/dmalloc, unless an earlier step has.
 build_program() { [ -x "$work/dmalloc" ] || go build -o "$work/dmalloc" ./cmd/dmalloc; }
 
+# The benchmark program is a module of its own, which ./... does not match.
+bench=./cmd/dmalloc-bench
+
+# in_each_module COMMAND... runs a command in the root of each module.
+in_each_module() {
+	"$@"
+	(cd "$bench" && "$@")
+}
+
 # this_part filters a list of lines down to the share of the piece that is running. Each line belongs to exactly one of the parts.
 # An empty share fails, because go test would take it to mean every test, or the current directory.
 this_part() {
@@ -43,8 +52,9 @@ this_part() {
 exactly() { echo "^($(sed 's/[[:punct:]]/\\&/g' | paste -sd'|'))\$"; }
 
 # The lists of packages and tests are derived from the source, so that code keeps its checks when it moves.
-test_files() { grep -rlE --include='*_test.go' "$1" "${2:-.}"; } # PATTERN [DIRECTORY]
-tagged() { test_files "^//go:build (.* )?$1\b" "${2:-.}"; }      # TAG [DIRECTORY]
+# They leave out the benchmark program, whose tests have the step bench.
+test_files() { grep -rlE --include='*_test.go' --exclude-dir="${bench##*/}" "$1" "${2:-.}"; } # PATTERN [DIRECTORY]
+tagged() { test_files "^//go:build (.* )?$1\b" "${2:-.}"; }                                   # TAG [DIRECTORY]
 test_names() { xargs grep -hoE '^func (Test|Fuzz|Example)\w*' | cut -c6- | sort -u; }
 packages() { xargs dirname | sort -u; }
 long_packages() { tagged long | packages; }
@@ -56,6 +66,6 @@ fuzz_targets() { grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z]+' . | sed -
 raced_packages() {
 	{
 		test_files '"dmalloc/internal/testing/testcluster"'
-		test_files . | grep -E '^\./(certs|client|node|repl|internal/(integration|server|testing/memnet))/|^\./(internal/(core/(company/pagestore|leases/cache)|transport|lab/drill))/[^/]+$'
+		test_files . | grep -E '^\./(certs|client|node|repl|internal/(client|integration|server|testing/memnet))/|^\./(internal/(core/(company/pagestore|leases/cache)|transport|lab/drill))/[^/]+$'
 	} | packages | grep -vE '/testdata/|^\./cmd/|^\./internal/e2e$|/repl/(hexdump|top)$|/server/(programs/mapd|company/(owner/raw|owner/tanlog|spill)|snapshots/chunkstore)$'
 }

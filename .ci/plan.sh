@@ -26,9 +26,8 @@ defer foreground planted          2     150
 defer foreground portable         1     150
 defer foreground fuzz             3     50
 defer foreground packages         1     150
+defer foreground bench            1     150
 defer foreground vulns            1     60
 defer background sequences        1     210
 defer background cells            6     130
 defer background race-integration 8     200
-defer background sim              3     100
-defer background sim-liars        1     30

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/picture"
@@ -71,10 +70,6 @@ type (
 	DocumentEdit   = document.Edit
 	DocumentMet    = document.Met
 
-	// Change is a planned change of the directory, for ForNodes.CommitPlanned.
-	Change = ring.Change
-	// Sink receives the signs of life, replies and errors for the requests that a Carrier has sent.
-	Sink = transport.Sink
 	// TLS is what Options.TLS returns.
 	TLS = transport.TLS
 )

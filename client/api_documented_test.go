@@ -15,7 +15,7 @@ import (
 
 // forCluster lists the types that serve the cluster's own processes: their part of the client, and the wire protocol. They are not
 // pinned, and neither is any field or method that mentions one.
-var forCluster = []string{"client.ForNodes", "control.Way", "message.Message", "message.Spec"}
+var forCluster = []string{"client.ForCommands", "rpc.Client", "memory.Client", "kv.Store", "control.Way", "message.Message", "message.Spec"}
 
 // documentedAPI returns the names that the manual shows, the client's types and, transitively, the types that all those expose,
 // with their constants. An exposed type is returned under every name by which a program can refer to it.

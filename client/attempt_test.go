@@ -59,10 +59,7 @@ func (f *manualCarrier) writes(to message.NodeID) (all []sentCopy) {
 
 // begin starts a write in the background, and returns once node to has received the given number of copies.
 func (f *manualCarrier) begin(t *testing.T, ctx context.Context, to message.NodeID, copies int) (end chan error) {
-	h, err := New(Config{Carrier: f, Directory: threeNodes(), Attempt: time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := New(Config{Carrier: f, Directory: threeNodes(), Attempt: time.Millisecond})
 	end = make(chan error, 1)
 	go func() {
 		_, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize)

@@ -52,7 +52,7 @@ func TestFreeKeepsOtherBlockLists(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, a := range all {
-		if p, err := h.locate(a.Address); err != nil || p.Left > 0 != (i == 1) {
+		if p, err := h.Memory.Locate(a.Address); err != nil || p.Left > 0 != (i == 1) {
 			t.Errorf("allocation %d: %+v, %v", i, p, err)
 		}
 	}

@@ -25,7 +25,7 @@ func (c *oneAllocation) Ask(_ message.NodeID, m *message.Message, s transport.Si
 	if m.Op == message.DUMP {
 		c.lookups++
 		a.Address, a.Size = c.x.Address, c.x.Size
-	} else if err := Fits(c.x, "write", m.Address, m.Size); err != nil {
+	} else if err := c.x.Fits("write", m.Address, m.Size); err != nil {
 		a.Status = message.CodeOf(err)
 	}
 	s.Done(tag, a, nil)
@@ -40,10 +40,7 @@ func (c *oneAllocation) SetDirectory(*message.Directory) {}
 func TestTransferLooksUpAllocationOnce(t *testing.T) {
 	const part = message.MaxAtomic + message.MaxData
 	c := &oneAllocation{x: message.Allocation{Address: message.HeapBase + message.PageSize, Size: 10 * part}}
-	h, err := New(Config{Carrier: c, Directory: threeNodes()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := New(Config{Carrier: c, Directory: threeNodes()})
 	p := make([]byte, part)
 	write := func(i int, want message.Code, lookups int) {
 		t.Helper()
@@ -84,11 +81,11 @@ func TestFits(t *testing.T) {
 		{100, 1, message.NotAllocated},
 		{^message.Addr(0), 1, message.NotAllocated}, // the byte before it
 	} {
-		if err := Fits(x, "read", x.Address+c.at, c.n); message.CodeOf(err) != c.want {
+		if err := x.Fits("read", x.Address+c.at, c.n); message.CodeOf(err) != c.want {
 			t.Errorf("%d bytes at %d: %v, want %s", c.n, c.at, err, c.want)
 		}
 	}
-	if err := Fits(x, "read", x.Address+90, 20); !strings.Contains(err.Error(), "cannot read 20 bytes at "+(x.Address+90).String()+": the allocation of 100 bytes at "+x.Address.String()+" has only 10 bytes left") {
+	if err := x.Fits("read", x.Address+90, 20); !strings.Contains(err.Error(), "cannot read 20 bytes at "+(x.Address+90).String()+": the allocation of 100 bytes at "+x.Address.String()+" has only 10 bytes left") {
 		t.Error(err)
 	}
 }

@@ -6,7 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/client/snapshots"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
@@ -22,10 +23,7 @@ func cutFor(t *testing.T, cut time.Duration, answer func(*message.Message) *mess
 			}
 			return answer(m)
 		}}}
-	h, err := New(Config{Carrier: s, Directory: threeNodes()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := New(Config{Carrier: s, Directory: threeNodes()})
 	return h, &sent
 }
 
@@ -37,7 +35,7 @@ func TestCallResendsDuringShortCut(t *testing.T) {
 			if op == message.JOB {
 				m.Flags = message.AskFirst
 			}
-			if _, err := h.call(t.Context(), 1, m, 2*time.Second); err != nil {
+			if _, err := h.RPC.Call(t.Context(), 1, m, 2*time.Second); err != nil {
 				t.Errorf("%s: %v", op, err)
 			}
 			for _, c := range *sent {
@@ -55,7 +53,7 @@ func TestCallNeverResendsPermissionToWrite(t *testing.T) {
 		h, sent := cutFor(t, time.Second, serve)
 		m := message.New(message.JOB)
 		m.Token = 5
-		if _, err := h.call(t.Context(), 1, m, 40*time.Second); !errors.Is(err, rpc.ErrSilent) || len(*sent) != 1 {
+		if _, err := h.RPC.Call(t.Context(), 1, m, 40*time.Second); !errors.Is(err, rpc.ErrSilent) || len(*sent) != 1 {
 			t.Errorf("sent %d times: %v", len(*sent), err)
 		}
 	})
@@ -70,7 +68,7 @@ func TestPiecesAreFetchedAfterShortCut(t *testing.T) {
 			a.Data = image.AppendPiece(nil, piece)
 			return a
 		})
-		if _, err := h.Pieces(t.Context(), []message.NodeID{0, 1}).Get([]PieceName{piece.Name()}); err != nil {
+		if _, err := snapshots.NewChunkReader(t.Context(), h.SnapshotClient, []message.NodeID{0, 1}).Get([]PieceName{piece.Name()}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -22,7 +22,7 @@ func TestConfirmFlagsOnlyReads(t *testing.T) {
 			return a
 		}
 		h, _ := open(t, map[message.NodeID]func(*message.Message) *message.Message{0: node, 1: node, 2: node})
-		h.cfg.Confirm = confirm
+		h.RPC.Config.Confirm = confirm
 		const at = message.HeapBase + message.PageSize
 		for range 2 { // the second round uses recycled messages
 			if err := h.ReadAt(t.Context(), make([]byte, 16), at); err != nil {

@@ -4,14 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"strconv"
-	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
 	"dmalloc/client/registers"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/cluster/timing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
@@ -23,7 +24,9 @@ import (
 type Conn struct {
 	*Heap
 	Control      *Control // reaches the launcher; nil for a Conn that Connect made
-	carrier      *connCarrier
+	transport    io.Closer
+	seeker       *seeker     // nil unless Dial made the Conn
+	renewals     renewalLink // likewise unused otherwise
 	options      Options
 	nodeStarting bool // the dialed node was still starting, so the addresses that it gave may be out of date
 }
@@ -31,14 +34,15 @@ type Conn struct {
 // Close releases the locks that were acquired with Lock, and closes the connections.
 func (c *Conn) Close() error {
 	locks.Close(c.LockClient)
-	c.carrier.seeker.close()
+	c.seeker.close()
+	c.renewals.close()
 	registers.Close(c.RegisterClient)
-	c.background.tasks.Wait() // each task is limited to rpc.CleanupTimeout
-	c.background.stop()
+	c.RPC.AwaitBackground()
+	c.RPC.Stop()
 	if c.Control != nil {
 		c.Control.Close()
 	}
-	return c.carrier.Transport.Close()
+	return c.transport.Close()
 }
 
 // Dial connects to a cluster. The address is HOST:PORT of any of its nodes, or a comma-separated list, of which the first
@@ -74,9 +78,9 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 	}
 
 	// The seeker dials the given addresses again when the nodes' addresses may be out of date.
-	c.carrier.seeker = newSeeker(c)
+	c.seeker = newSeeker(c)
 	if c.nodeStarting {
-		c.carrier.seeker.start()
+		c.seeker.start()
 	}
 
 	if err := c.awaitFormat(ctx); err != nil {
@@ -153,16 +157,13 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	control := newControl(launcherAddress, identity.Cluster, o)
 	o.Chronicle = control.Chronicle // reads the launcher's event log
 
-	c, err := connect(t, &d, home, control, control.States, control.Faults, o)
-	if err != nil {
-		return nil, err
-	}
-
+	c := connect(t, &d, home, control.States, control.Faults, o)
+	c.Control = control
 	c.options = given
 	c.nodeStarting = !s.CaughtUp
 	electionTimeout := time.Duration(s.ElectionMS) * time.Millisecond
-	c.latency.slack.Store(int64(timing.Slack(electionTimeout))) // a long election timeout shows that the cluster is slow
-	control.SetNodes(c.Heap)                                    // nodes can relay requests to the launcher
+	c.RPC.AssumeSlack(timing.Slack(electionTimeout)) // a long election timeout shows that the cluster is slow
+	control.SetNodes(c.Heap)                         // nodes can relay requests to the launcher
 	return c, nil
 }
 
@@ -200,24 +201,23 @@ func Connect(
 		return nil, err
 	}
 	t.RequireCluster(cluster)
-	return connect(t, d, home, nil, states, faults, o)
+	return connect(t, d, home, states, faults, o), nil
 }
 
-// connect builds a Conn on a transport, which it closes if it fails.
+// connect builds a Conn on a transport.
 func connect(
 	t *transport.Transport,
 	d *message.Directory,
 	home message.NodeID,
-	control *Control,
 	states func(context.Context) ([]Node, error),
 	faults func(context.Context) ([]Fault, error),
 	o Options,
-) (*Conn, error) {
+) *Conn {
 	t.SetSeeds(o.seeds) // the addresses that were given to Dial
-	w := &connCarrier{Transport: t, home: home, roundTrip: o.roundTrip}
+	c := &Conn{transport: t, options: o}
 	// With a topology, the routes to all other nodes lead through the home node, so HomeFirst makes the client prefer that one.
-	h, err := New(Config{
-		Carrier:   w,
+	c.Heap = New(Config{
+		Carrier:   rpc.NewConnections(t, home, o.roundTrip, func() { c.seeker.start() }),
 		Home:      home,
 		HomeFirst: len(d.Settings.Topology) > 0,
 		Directory: d,
@@ -227,144 +227,20 @@ func connect(
 		Confirm:   o.Confirm,
 		Spread:    o.Spread,
 		Uptime:    o.Uptime,
+
+		renewalStore: c.renewalStore,
 	})
-	if err != nil {
-		_ = t.Close()
-		return nil, err
-	}
-	return &Conn{Heap: h, Control: control, carrier: w, options: o}, nil
+	return c
 }
 
 // SetPeers gives the client the current addresses of the nodes. Only the launcher needs it.
 func (c *Conn) SetPeers(nodes []message.Node) {
-	d := c.directory().Clone()
+	d := c.RPC.Directory().Clone()
 	for _, n := range nodes {
 		if have := d.Node(n.ID); have != nil && n.Address != "" {
 			have.Address = n.Address
 			have.HTTP = n.HTTP
 		}
 	}
-	c.setDirectory(d)
-}
-
-// connCarrier is the Carrier of a Conn: it delivers the Heap's messages over a transport. Normally it connects to each node
-// directly. If the cluster has a topology (a list of the only links that its nodes may use), the client connects to only one
-// node, the entry node. Its requests then take the same routes as that node's own.
-//
-// The entry node is at first home. The client moves to the next node in ring order when the entry node leaves a probe unanswered
-// (checkEntryNode), or when a request fails and that node has been silent since it was sent (entrySink). Without a topology,
-// entryMoves and probedAt are unused.
-type connCarrier struct {
-	*transport.Transport
-	home       message.NodeID
-	roundTrip  time.Duration // to the farthest node, as Dial estimated it
-	entryMoves atomic.Int64  // how often the client has moved to the next entry node, starting from home
-	probedAt   atomic.Int64  // when the entry node was last probed, in Unix nanoseconds; 0 if it was not
-	dir        atomic.Pointer[message.Directory]
-
-	seeker *seeker // nil unless Dial made the Conn
-}
-
-// slack returns how long the network may delay a node's reply. For NoNode, it returns the longest delay for any node.
-func (w *connCarrier) slack(n message.NodeID) time.Duration {
-	if w.Connected(n) {
-		return w.roundTrip * 3 / 2
-	}
-	// A new connection needs six round trips: for TCP, for TLS or a token, for the hello, for a relay's check, for the request,
-	// and one to spare.
-	return 6 * w.roundTrip
-}
-
-// SetDirectory takes the nodes' addresses from a directory. With a topology it takes only that of the entry node.
-func (w *connCarrier) SetDirectory(d *message.Directory) {
-	w.dir.Store(d)
-	w.updatePeers()
-}
-
-// updatePeers gives the transport the addresses that it may connect to: those of all nodes or, with a topology, the entry node's.
-func (w *connCarrier) updatePeers() {
-	d := w.dir.Load()
-	if len(d.Settings.Topology) == 0 {
-		w.Transport.SetDirectory(d)
-		return
-	}
-	n := w.entryNode(d, w.entryMoves.Load())
-	w.SetPeers(map[message.NodeID]transport.Peer{n.ID: {Address: n.Address}})
-}
-
-// entryNode returns the entry node after the given number of moves.
-func (w *connCarrier) entryNode(d *message.Directory, moves int64) message.Node {
-	around := d.From(w.home) // all nodes in ring order, starting at home
-	return around[int(moves)%len(around)]
-}
-
-// Ask sends a request. With a topology, it moves to the next entry node when the current one fails.
-func (w *connCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64) {
-	d := w.dir.Load()
-	if len(d.Settings.Topology) > 0 {
-		w.checkEntryNode(d)
-		moves := w.entryMoves.Load()
-		s = &entrySink{Sink: s, w: w, moves: moves, entry: w.entryNode(d, moves).ID, begin: time.Now()}
-	}
-	return w.Transport.Ask(to, m, s, tag)
-}
-
-// hasGivenUp reports whether a request is on a connection whose relay has failed, so that a copy of it would take another route.
-func (w *connCarrier) hasGivenUp(to message.NodeID, id uint64) bool {
-	if d := w.dir.Load(); len(d.Settings.Topology) > 0 {
-		w.checkEntryNode(d) // a move closes the connection, which ends the request
-	}
-	return w.Retired(id) && !w.Moving(to)
-}
-
-const (
-	entryProbeAfter   = 300 * time.Millisecond // of silence, before the entry node is probed
-	entryProbeTimeout = 400 * time.Millisecond // for the reply to that probe
-)
-
-// checkEntryNode probes a silent entry node, and moves to the next if the probe times out. Errors alone are not enough: the
-// connection to a frozen node stays open, so no request would ever fail.
-func (w *connCarrier) checkEntryNode(d *message.Directory) {
-	moves := w.entryMoves.Load()
-	now := time.Now()
-	entry := w.entryNode(d, moves).ID
-	heard := w.Heard(entry)
-	probedAt := w.probedAt.Load()
-	if now.Sub(heard) < entryProbeAfter || w.Moving(entry) {
-		return
-	}
-
-	awaitingProbe := probedAt != 0 && heard.UnixNano() <= probedAt // a probe was sent, and the node has been silent since
-	if !awaitingProbe {
-		if w.probedAt.CompareAndSwap(probedAt, now.UnixNano()) { // one of the concurrent callers sends the probe
-			ignoreReply := transport.Funcs(nil, func(*message.Message, error) {}) // any reply updates w.Heard
-			w.Transport.Ask(entry, message.New(message.TEST), ignoreReply, 0)
-		}
-		return
-	}
-
-	timedOut := now.UnixNano()-probedAt > int64(entryProbeTimeout+w.slack(entry))
-	if timedOut && w.entryMoves.CompareAndSwap(moves, moves+1) {
-		w.probedAt.Store(0)
-		w.updatePeers()
-	}
-}
-
-// entrySink wraps the Sink of a request through an entry node. If the request fails and that node is silent, it moves to the next.
-type entrySink struct {
-	transport.Sink
-	w     *connCarrier
-	moves int64 // w.entryMoves when the request was sent
-	entry message.NodeID
-	begin time.Time
-}
-
-func (e *entrySink) Done(tag uint64, a *message.Message, err error) {
-	w := e.w
-	entryFailed := err != nil && !w.Heard(e.entry).After(e.begin)
-	// Of the requests that fail at the same entry node, only the first moves on.
-	if entryFailed && w.entryMoves.CompareAndSwap(e.moves, e.moves+1) {
-		w.updatePeers()
-	}
-	e.Sink.Done(tag, a, err)
+	c.RPC.SetDirectory(d)
 }

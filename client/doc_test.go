@@ -21,13 +21,13 @@ func TestDocListsMethods(t *testing.T) {
 		have[w] = true
 	}
 	for field := range reflect.TypeFor[client.Heap]().Fields() {
-		if link := "[" + field.Type.String() + "]"; field.Anonymous && field.Name != "ForNodes" && !have[link] {
+		if link := "[" + field.Type.String() + "]"; field.Anonymous && field.Name != "ForCommands" && !have[link] {
 			t.Errorf("doc.go does not link to %s", link)
 		}
 	}
-	forNodes := reflect.TypeFor[client.ForNodes]()
+	forCommands := reflect.TypeFor[client.ForCommands]()
 	for m := range reflect.TypeFor[*client.Heap]().Methods() {
-		if _, ok := forNodes.MethodByName(m.Name); !ok && !have[m.Name] {
+		if _, ok := forCommands.MethodByName(m.Name); !ok && !have[m.Name] {
 			t.Errorf("doc.go does not list %s", m.Name)
 		}
 	}

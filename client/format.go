@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -19,9 +19,9 @@ const (
 // awaitFormat refuses a cluster whose data format is too old for this client, unless its nodes are raising the format. It then
 // waits until they have done so. It sends nothing if the cached directory has a sufficient format.
 func (h *Heap) awaitFormat(ctx context.Context) error {
-	for h.directory().Format() < message.PreviousFormat {
+	for h.RPC.Directory().Format() < message.PreviousFormat {
 		staysOld := h.staysInOldFormat(ctx)
-		format := rpc.CurrentDirectory(ctx, caller{h}).Format() // a node that has just started may have sent an old directory
+		format := h.RPC.CurrentDirectory(ctx).Format() // a node that has just started may have sent an old directory
 		switch {
 		case format >= message.PreviousFormat:
 			return nil
@@ -43,8 +43,8 @@ func (h *Heap) awaitFormat(ctx context.Context) error {
 // staysInOldFormat reports whether some nodes answer, and none of them runs a program that raises the format by itself.
 func (h *Heap) staysInOldFormat(ctx context.Context) bool {
 	var answered, raising atomic.Bool
-	_ = wait.Each(h.directory().Present(), func(n message.Node) error { // a node that does not answer is ignored
-		reply, err := h.call(ctx, n.ID, message.New(message.FORMAT), rpc.StatusWait)
+	_ = wait.Each(h.RPC.Directory().Present(), func(n message.Node) error { // a node that does not answer is ignored
+		reply, err := h.RPC.Call(ctx, n.ID, message.New(message.FORMAT), rpc.StatusWait)
 		if err != nil {
 			return err
 		}

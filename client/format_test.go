@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/client/rpc"
 	"dmalloc/message"
 )
 
@@ -85,7 +86,7 @@ func TestUpgradeCarriesNoAttempt(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 
-		reply, err := h.do(ctx, directoryCompany, message.New(message.UPGRADE))
+		reply, err := h.RPC.Do(ctx, rpc.DirectoryCompany, message.New(message.UPGRADE))
 		if err != nil || reply.Status != message.Done {
 			t.Errorf("a retried UPGRADE = %v, %v; want Done", reply, err)
 		}

@@ -55,7 +55,7 @@ func TestDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 				}
 				h, _ := open(t, c.nodes)
 				if c.asks < rounds {
-					h.cfg.Attempt = time.Hour // no node seems silent, however slow this machine is
+					h.RPC.Config.Attempt = time.Hour // no node seems silent, however slow this machine is
 				}
 				_, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize)
 				if message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {
@@ -87,10 +87,7 @@ func TestRetryStatesItsAge(t *testing.T) {
 func TestJobReportsCauseAfterDeadline(t *testing.T) {
 	ctx := manualDeadline{t.Context(), make(chan struct{})}
 	f := &manualCarrier{more: make(chan struct{}, 1)}
-	h, err := New(Config{Carrier: f, Directory: threeNodes(), Attempt: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := New(Config{Carrier: f, Directory: threeNodes(), Attempt: time.Hour})
 	end := make(chan error, 1)
 	go func() { _, err := h.RunJob(ctx, message.JobRequest{Job: "sum"}); end <- err }()
 	for i := range 2 { // a liveness probe, and the job
@@ -124,7 +121,7 @@ func TestOversizedRequestIsNotSent(t *testing.T) {
 	_, toNode := h.SQL(t.Context(), string(large))
 	m := message.New(message.CHANGE)
 	m.Data = large
-	for _, err := range []error{toNode, h.changeDirectory(t.Context(), m)} {
+	for _, err := range []error{toNode, h.RPC.ChangeDirectory(t.Context(), m)} {
 		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "too large") || !strings.Contains(err.Error(), "1 MiB") {
 			t.Errorf("%s: %v", message.CodeOf(err), err)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/client/rpc"
 	origin "dmalloc/internal/sys/caller"
 	"dmalloc/message"
 )
@@ -50,7 +51,7 @@ func TestLeaveHolderWithAnAttemptInFlight(t *testing.T) {
 				}
 				leader := func(m *message.Message) *message.Message { return m.Answer(message.Busy, "") }
 				h := openWithLease(t, &leaseCluster{leader: leader, home: holder}, row.writeBack)
-				h.cfg.Carrier = alwaysHeard{h.cfg.Carrier}
+				h.RPC.Config.Carrier = alwaysHeard{h.RPC.Config.Carrier}
 
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				defer cancel()
@@ -70,7 +71,7 @@ func TestLeaveHolderWithAnAttemptInFlight(t *testing.T) {
 }
 
 // alwaysHeard is a Carrier whose nodes never seem silent.
-type alwaysHeard struct{ Carrier }
+type alwaysHeard struct{ rpc.Carrier }
 
 func (alwaysHeard) Heard(message.NodeID) time.Time { return time.Now() }
 
@@ -84,7 +85,7 @@ func TestHolderLearnsTheCaller(t *testing.T) {
 			return serveBytes(m)
 		}
 		h := openWithLease(t, &leaseCluster{home: holder}, false)
-		h.cfg.Runs = struct{ Runs }{} // makes it a node's own client
+		h.RPC.Config.InNode = true
 
 		ctx := origin.With(t.Context(), origin.Job{For: uint64(message.AdminCaller)})
 		if err := h.ReadAt(ctx, make([]byte, 1), leasedPage); err != nil {

@@ -37,10 +37,7 @@ func (c *instantCarrier) SetDirectory(*message.Directory) {}
 // hot returns the operations that programs call most often. Each message allocates its reply, and a read also its bytes. Everything
 // else is recycled.
 func hot(tb testing.TB) []allocs.Operation {
-	h, err := New(Config{Carrier: &instantCarrier{}, Directory: threeNodes()})
-	if err != nil {
-		tb.Fatal(err)
-	}
+	h := New(Config{Carrier: &instantCarrier{}, Directory: threeNodes()})
 	p := make([]byte, 16)
 	const at = message.HeapBase + message.PageSize
 	do := func(f func() error) func() {

@@ -1,14 +1,9 @@
 package client
 
 import (
-	"cmp"
 	"context"
-	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/company/evicted"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/message"
 )
 
@@ -20,117 +15,48 @@ import (
 // with InvalidArgument, unless they are safe to repeat.
 func (h *Heap) Idempotent(id message.ClientID) *Heap { return h.IdempotentAttempt(id, Attempt{}) }
 
-// Attempt describes one attempt at a request with an idempotency key.
-type Attempt struct {
-	// Timed declares that every attempt at the request sets Age. The cluster then never applies it twice, however late a retry
-	// comes and however busy the cluster is: a retry whose result may have been evicted fails with TooOld.
-	Timed bool
-	// Age is the time since the first attempt began, and 0 in the first attempt.
-	Age time.Duration
-	// Caller identifies the user for whom a server sends the request. The cluster forgets the busiest caller's keys first.
-	// By default, each client is one caller.
-	Caller string
-}
+// Attempt describes one attempt at a request with an idempotency key. It has these fields:
+//
+//   - Timed declares that every attempt at the request sets Age. The cluster then never applies it twice, however late a retry
+//     comes and however busy the cluster is: a retry whose result may have been evicted fails with TooOld.
+//   - Age is the time since the first attempt began, and 0 in the first attempt.
+//   - Caller identifies the user for whom a server sends the request. The cluster forgets the busiest caller's keys first.
+type Attempt = rpc.Attempt
 
 // IdempotentAttempt is Idempotent for a caller that knows when it first sent the request, or that serves several users.
 func (h *Heap) IdempotentAttempt(id message.ClientID, a Attempt) *Heap {
-	const repeatable = true
-	k := h.derive(id, repeatable)
-	k.key = &idempotency.Key{ID: id}
-	// derive has copied h's attempt. If that has a key already, k serves one step of h's request, and keeps that attempt.
-	if !k.attempt.Keyed() {
-		user := cmp.Or(a.Caller, string(h.id[:])) // by default, the client itself
-		k.attempt = idempotency.NewAttempt(id, user, a.Timed, a.Age)
-	}
-	return k
+	return h.derive(h.RPC.WithAttempt(id, a))
 }
 
-// derive returns a Heap with another client id that shares the connections and caches of h. If repeatable is set, companies keep
-// all their replies to that Heap, because another process may send the same requests under the same id and sequence numbers.
-func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-
-	k := &Heap{
-		cfg:        h.cfg,
-		id:         id,
-		parent:     h.unkeyed(),
-		leaders:    h.leaders,
-		notice:     h.notice,
-		latency:    h.latency,
-		holds:      h.holds,
-		leases:     h.leases,
-		prealloc:   h.prealloc,
-		background: h.background,
-		requests:   h.requests,
-		attempt:    h.attempt,
-	}
-	k.keys.ShareRoutes(&h.keys) // the cached locations of table keys
-	k.bind(h)
-
-	d := h.directory()
-	k.dir.Store(d)
-	k.trace.Store(h.trace.Load())
-	k.seqs.Reset()
-	k.seqs.Keyed = repeatable
-	k.freeSpace.Repeatable = repeatable // every repetition must try the companies in the same order
-	k.freeSpace.Learn(d)
-	return k
+// Repeated is the result of a change that Again has retried. Op determines which fields are set.
+type Repeated struct {
+	Op         message.Op         // MALLOC, ADD or CAS
+	Allocation message.Allocation // of MALLOC
+	Value      uint64             // the value of the 8 bytes before ADD or CAS
+	Swapped    bool               // by CAS
 }
 
-// unkeyed returns the long-lived Heap that h is derived from, or h itself. It has no idempotency key, so each repetition of a
-// request really executes the steps that go through it, instead of getting stored replies.
-func (h *Heap) unkeyed() *Heap {
-	if h.parent != nil {
-		return h.parent
-	}
-	return h
-}
+// InDoubt returns the sequence number of the last Malloc, FetchAdd or CompareAndSwap that failed with an unknown outcome, or 0 if
+// there is none.
+func (h *Heap) InDoubt() uint64 { return h.RPC.InDoubt() }
 
-// sender returns the Heap under whose client ID a logged operation is sent: h itself, or the unkeyed Heap.
-//
-// A repetition of a keyed request finds the stored replies by their sequence numbers, so it must number its messages exactly as
-// the first call did. But one call may have to commit or abort a transaction, its own or one that blocks it, and another may
-// not. Such operations therefore go through the unkeyed Heap. They are safe to repeat, because their transaction ID identifies
-// them. These operations stay under the key:
-//
-//   - those that are not safe to apply twice (evicted.AtMostOnce), and changes of the directory;
-//   - FINISH, which only ever follows the request's own change.
-func (h *Heap) sender(op message.Op) *Heap {
-	if h.key == nil || evicted.AtMostOnce(op) || op == message.FINISH || op.Spec().Target == message.ToDirectory {
-		return h
-	}
-	return h.unkeyed()
-}
-
-// PinAllocation is Lookup. On a Heap from Idempotent it returns the first result that any repetition of the request had. TooOld
-// means that the allocation's company has been restored or recovered since.
-func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Allocation, error) {
-	if err := scope.Refuse(ctx); err != nil {
-		return message.Allocation{}, err
-	}
-	if f.h.key == nil {
-		return f.h.unkeyed().Lookup(ctx, a)
+// Again retries the change that InDoubt reports. The change is applied at most once, however often it is retried. The client
+// forgets it after a few hundred other changes. InvalidArgument means that no change is in doubt.
+func (h *Heap) Again(ctx context.Context) (Repeated, error) {
+	op, reply, err := h.RPC.Again(ctx)
+	if err != nil {
+		return Repeated{}, err
 	}
 
-	// PinLookup also needs the allocation's company, as the directory described it before the lookup. With its generation, the
-	// directory detects a later restore.
-	lookUp := func() (x message.Allocation, _ *message.Company, err error) {
-		d, err := f.h.readDirectory(ctx)
-		if err != nil {
-			return x, nil, err
-		}
-		x, err = f.h.unkeyed().Lookup(ctx, a)
-		return x, rpc.CompanyIn(d, a), err
+	// Build the result that the original call would have returned.
+	r := Repeated{Op: op, Value: reply.WordReply().Old, Swapped: reply.WordReply().Changed}
+	switch {
+	case reply.Status == message.Elsewhere: // another company stores the bytes, and the request was never sent there
+		return r, message.Errorf(message.Unavailable, "the original request was not applied; run the command again")
+	case reply.Status != message.Done:
+		return r, reply.Err()
+	case op == message.MALLOC || op == message.COMMIT: // COMMIT creates a spanning allocation
+		return Repeated{Op: message.MALLOC, Allocation: h.Memory.Complete(reply.Allocation())}, nil
 	}
-	return idempotency.PinLookup(ctx, caller(f), "allocation "+a.String(), lookUp)
-}
-
-// Pin calls lookUp and returns its result. On a Heap from Idempotent it returns the first result, or final refusal, that any
-// repetition of the request had under this label. The result outlasts a restore, so it must not describe the heap.
-func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error) {
-	if err := scope.Refuse(ctx); err != nil {
-		return nil, err
-	}
-	return idempotency.Pin(ctx, caller(f), "caller: "+label, lookUp)
+	return r, nil
 }

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/leases"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -60,10 +60,7 @@ func (r *leaseCluster) open(t *testing.T) *Heap {
 	follower := redirectTo(0)
 	s := &scriptedCarrier{heard: map[message.NodeID]time.Time{}, nodes: map[message.NodeID]func(m *message.Message) *message.Message{
 		0: answer(0, &r.leader), 1: answer(1, &follower), 2: answer(2, &r.home)}}
-	h, err := New(Config{Carrier: s, Home: 2, Directory: threeNodes(), Attempt: 20 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := New(Config{Carrier: s, Home: 2, Directory: threeNodes(), Attempt: 20 * time.Millisecond})
 	return h
 }
 
@@ -137,7 +134,7 @@ func TestHolderFirst(t *testing.T) {
 				t.Errorf("%s under %s: asked %s, want %s", row.name, mode, got, want)
 			}
 		}
-		if got, _ := h.leaders.Get(1); got.Node != 0 {
+		if got, _ := h.RPC.Leaders.Get(1); got.Node != 0 {
 			t.Errorf("the holder was taken for the leader: %s", got.Node)
 		}
 		k := h.Idempotent(message.ClientID{1})
@@ -181,7 +178,7 @@ func TestFallsBackToTheLeader(t *testing.T) {
 			if s := r.seqs[message.WRITE]; s[0] != s[1] || s[0] == 0 {
 				t.Errorf("the request changed its number: %v", s)
 			}
-			h.leases.Update(func(all []leases.Held) []leases.Held {
+			h.RPC.Leases.Update(func(all []rpc.HeldLease) []rpc.HeldLease {
 				for i := range all {
 					if row.name == "silent" && all[i].SkipUntil.IsZero() {
 						t.Error("the silent holder is not skipped")
@@ -245,7 +242,7 @@ func TestWriteBack(t *testing.T) {
 		if got := r.takeLog(); got != "2 WRITE, 2 WRITE, 2 WRITE" {
 			t.Errorf("asked %s", got)
 		}
-		h.leases.Update(func(all []leases.Held) []leases.Held { // the lease expires, by this client's clock, while the holder is silent
+		h.RPC.Leases.Update(func(all []rpc.HeldLease) []rpc.HeldLease { // the lease expires, by this client's clock, while the holder is silent
 			all[0].Until, all[0].SkipUntil = time.Now().Add(30*time.Millisecond), time.Time{}
 			return all
 		})
@@ -576,15 +573,15 @@ func TestForward(t *testing.T) {
 	var got *message.Message
 	r := &leaseCluster{home: redirectTo(0), leader: func(m *message.Message) *message.Message { got = m; return m.Answer(message.Leased, "") }}
 	h := r.open(t)
-	h.leases.Add(leases.Held{Lease: message.Lease{Address: leasedPage, Size: message.PageSize, Mode: "w"}, Node: 2, Until: time.Now().Add(time.Hour)}, time.Now())
+	h.RPC.Leases.Add(rpc.HeldLease{Lease: message.Lease{Address: leasedPage, Size: message.PageSize, Mode: "w"}, Node: 2, Until: time.Now().Add(time.Hour)}, time.Now())
 	m := message.New(message.WRITE)
 	m.Address, m.Size, m.Data, m.Client, m.Seq, m.Low, m.Token = leasedPage, 1, []byte("x"), message.ClientID{9}, 5, 4, 17
-	if a, err := h.Forward(ctx, 1, m); err != nil || a.Status != message.Leased || got.Client != (message.ClientID{9}) || got.Seq != 5 || got.Low != 4 || got.Token != 17 {
+	if a, err := h.RPC.Forward(ctx, 1, m); err != nil || a.Status != message.Leased || got.Client != (message.ClientID{9}) || got.Seq != 5 || got.Low != 4 || got.Token != 17 {
 		t.Errorf("%+v %v", got, err)
 	}
 	l := message.New(message.LEASE)
 	l.Address, l.Final, l.Value = leasedPage, 2, 7
-	if a, err := h.Forward(ctx, 1, l); err != nil || a.Status != message.Leased || got.Final != 2 || got.Value != 7 || got.Seq == 0 || got.Client != h.id {
+	if a, err := h.RPC.Forward(ctx, 1, l); err != nil || a.Status != message.Leased || got.Final != 2 || got.Value != 7 || got.Seq == 0 || got.Client != h.RPC.ID() {
 		t.Errorf("%+v %v", got, err)
 	}
 	if asked := r.takeLog(); strings.Contains(asked, "2 ") {
@@ -605,7 +602,7 @@ func testLeaseOfAPart(t *testing.T) {
 	ctx := withTimeout(t, 10*time.Second)
 	h := c.heap(t) // it has no cached block list
 	var got []*message.Message
-	h.cfg.Carrier = holderCarrier{c, func(m *message.Message) *message.Message {
+	h.RPC.Config.Carrier = holderCarrier{c, func(m *message.Message) *message.Message {
 		if m.Op == message.LEASE { // the company redirects to where the address is stored
 			probe := *m
 			probe.Op, probe.Size, probe.Flags, probe.Seq = message.READ, 1, m.Flags&message.PartOf, 0
@@ -625,7 +622,7 @@ func testLeaseOfAPart(t *testing.T) {
 	if err != nil || l.Company != b.Company || l.Address != b.Behind || len(got) != 1 || got[0].Flags&message.PartOf == 0 || got[0].Txn.IsZero() {
 		t.Fatalf("%+v %v %+v", l, err, got)
 	}
-	if _, ok := h.leases.Covering(b.Behind+7, 8, false, time.Now()); !ok {
+	if _, ok := h.RPC.Leases.Covering(b.Behind+7, 8, false, time.Now()); !ok {
 		t.Error("the lease is not cached under the backing address")
 	}
 	all, err := h.Table(ctx, 0, 10)
@@ -633,7 +630,7 @@ func testLeaseOfAPart(t *testing.T) {
 		t.Errorf("%+v %v", all, err)
 	}
 	stranger := c.heap(t)
-	stranger.cfg.Carrier = h.cfg.Carrier
+	stranger.RPC.Config.Carrier = h.RPC.Config.Carrier
 	if _, err := stranger.Release(ctx, b.Address+7); err != nil {
 		t.Error(err)
 	}
@@ -656,29 +653,4 @@ func (c holderCarrier) Ask(to message.NodeID, m *message.Message, s transport.Si
 		return 0
 	}
 	return c.companies.Ask(to, m, s, tag)
-}
-
-// Leased promises that nothing was changed. A write in pieces keeps that code only if the lease has stopped every piece.
-func TestLargeWriteMeetsALease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		data := make([]byte, 40*message.MaxData) // more pieces than are sent at once
-		for firstLeased, want := range map[message.Addr]message.Code{
-			leasedPage:     message.Leased,
-			leasedPage + 1: message.Timeout, // the first piece is written
-		} {
-			r := &leaseCluster{home: redirectTo(0)}
-			r.leader = func(m *message.Message) *message.Message {
-				if m.Op == message.WRITE && m.Address >= firstLeased {
-					return m.Answer(message.Leased, "leased")
-				}
-				return serveBytes(m)
-			}
-			h := r.open(t)
-
-			_, err := h.writePieces(withTimeout(t, time.Second), data, leasedPage)
-			if message.CodeOf(err) != want {
-				t.Errorf("with a lease from %s on, the write failed with %s (%v), want %s", firstLeased, message.CodeOf(err), err, want)
-			}
-		}
-	})
 }

@@ -27,8 +27,7 @@ func (k localPage) Read(a message.Addr, txn message.Txn, p []byte) bool {
 func TestLocal(t *testing.T) {
 	ctx := withTimeout(t, 10*time.Second)
 	r := &leaseCluster{leader: serveBytes, home: redirectTo(0)}
-	h := r.open(t)
-	h.cfg.Local = localPage{from: leasedPage, to: leasedPage + message.PageSize}
+	h := reopen(r.open(t), Config{Local: localPage{from: leasedPage, to: leasedPage + message.PageSize}})
 	p := make([]byte, 16)
 	if err := h.ReadAt(ctx, p, leasedPage+3); err != nil || p[0] != 3 || p[15] != 18 || r.takeLog() != "" {
 		t.Errorf("%v %v", p, err)
@@ -44,7 +43,8 @@ func TestLocal(t *testing.T) {
 // A part of a spanning allocation is read locally by its backing address and its transaction.
 func TestLocalPart(t *testing.T) {
 	c := newCompanies(0, false)
-	h := c.heap(t)
+	var cached localPage
+	h := reopen(c.heap(t), Config{Local: &cached})
 	a, err := h.Malloc(t.Context(), spanSize)
 	if err != nil || len(a.Blocks) != 3 {
 		t.Fatalf("%+v %v", a, err)
@@ -54,11 +54,11 @@ func TestLocalPart(t *testing.T) {
 	if err := h.ReadAt(t.Context(), p, b.Address); err != nil { // which tells the client where the parts are
 		t.Fatal(err)
 	}
-	at, err := h.locate(b.Address)
+	at, err := h.Memory.Locate(b.Address)
 	if err != nil || at.Txn.IsZero() {
 		t.Fatalf("%+v %v", at, err)
 	}
-	h.cfg.Local = localPage{from: b.Behind, to: b.Behind + message.PageSize, txn: at.Txn}
+	cached = localPage{from: b.Behind, to: b.Behind + message.PageSize, txn: at.Txn}
 	if err := h.ReadAt(t.Context(), p, b.Address+5); err != nil || p[0] != byte(b.Behind+5) {
 		t.Errorf("%v %v", p, err)
 	}

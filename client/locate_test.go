@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/leases"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/message"
 )
 
@@ -101,8 +101,8 @@ func TestListingsIncludeNewCompany(t *testing.T) {
 				t.Errorf("majority %v: leases are %v: %v", majority, all, err)
 			}
 			h, _ = open(t, nodes)
-			h.leases.Add(leases.Held{Lease: message.Lease{Company: 2, Address: a, Size: message.PageSize, Mode: "w"}, Node: 1, Until: time.Now().Add(time.Hour)}, time.Now())
-			h.cfg.Home = 1
+			h.RPC.Leases.Add(rpc.HeldLease{Lease: message.Lease{Company: 2, Address: a, Size: message.PageSize, Mode: "w"}, Node: 1, Until: time.Now().Add(time.Hour)}, time.Now())
+			h.RPC.Config.Home = 1
 			if n, err := h.Sync(withTimeout(t, 30*time.Second), a); err != nil || n != 8 {
 				t.Errorf("majority %v: sync of %d: %v", majority, n, err)
 			}

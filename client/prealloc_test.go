@@ -51,15 +51,12 @@ func TestLateBlocksAreKeptOrFreed(t *testing.T) {
 		node := &slowAllocator{told: map[message.Addr]bool{}, freed: map[message.Addr]bool{}}
 		d := threeNodes()
 		d.Settings.Runs = 64
-		h, err := New(Config{Carrier: node, Directory: d})
-		if err != nil {
-			t.Fatal(err)
-		}
+		h := New(Config{Carrier: node, Directory: d})
 
 		const surplus = 10
 		var callers sync.WaitGroup
 		for range maxLateBlocks + surplus {
-			callers.Go(func() { h.takePreallocated(t.Context(), 16) })
+			callers.Go(func() { h.runs.Take(t.Context(), 16) })
 		}
 		callers.Wait()
 		time.Sleep(2 * time.Minute)
@@ -70,8 +67,8 @@ func TestLateBlocksAreKeptOrFreed(t *testing.T) {
 			t.Errorf("%d of %d late blocks were freed, want %d", len(node.freed), node.taken, surplus)
 		}
 		for range maxLateBlocks {
-			if a, ok := h.prealloc.takeLate(16); !ok || node.freed[a.Address] {
-				t.Fatalf("takeLate = %s, %v, want a block that was not freed", a.Address, ok)
+			if a, ok := h.runs.Take(t.Context(), 16); !ok || node.freed[a.Address] {
+				t.Fatalf("Take = %s, %v, want a block that was not freed", a.Address, ok)
 			}
 		}
 	})

@@ -18,7 +18,7 @@ func TestErrorSuggestsRemedy(t *testing.T) {
 		leaderless := func(m *message.Message) *message.Message { return m.Answer(message.NotLeader, "") }
 		h, _ := open(t, map[message.NodeID]func(m *message.Message) *message.Message{0: leaderless, 1: leaderless, 2: leaderless})
 		faults := []Fault{{ID: 1, Kind: "partition", Fault: "partition 0|1|2"}}
-		h.cfg.Faults = func(context.Context) ([]Fault, error) { return faults, nil }
+		h = reopen(h, Config{Faults: func(context.Context) ([]Fault, error) { return faults, nil }})
 		var mu sync.Mutex
 		var said []string
 		h.SetNotice(func(text string) {

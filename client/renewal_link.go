@@ -1,10 +1,9 @@
 package client
 
 import (
-	"slices"
 	"sync"
 
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/message"
 )
 
@@ -18,23 +17,20 @@ type renewalLink struct {
 	closed bool
 }
 
-// renewalStore returns the store that sends through the renewal link, or nil if no request of h has to wait for a slow link.
-func (h *Heap) renewalStore() *kv.Store {
-	carrier, _ := h.cfg.Carrier.(*connCarrier)
-	if carrier == nil || carrier.seeker == nil { // Dial has not made this client
-		return nil
-	}
-	d := h.directory()
-	if !slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return carrier.Moving(n.ID) }) {
+// renewalStore returns the store that sends through the renewal link, or nil if no request of c has to wait for a slow link.
+func (c *Conn) renewalStore() *kv.Store {
+	dialed := c.seeker != nil
+	if !dialed || !c.RPC.OnSlowLink() {
 		return nil
 	}
 
-	c := carrier.seeker.renewalLink.open(d, carrier.home, carrier.seeker.options)
-	if c == nil {
+	d := c.RPC.Directory()
+	link := c.renewals.open(d, c.RPC.Config.Home, c.options)
+	if link == nil {
 		return nil
 	}
-	c.setDirectory(d)
-	return &c.keys
+	link.RPC.SetDirectory(d)
+	return link.Store
 }
 
 // open returns the link's client, or nil if there cannot be one. It sends nothing.

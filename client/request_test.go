@@ -89,10 +89,7 @@ func threeNodes() *message.Directory {
 
 func open(t *testing.T, nodes map[message.NodeID]func(m *message.Message) *message.Message) (*Heap, *scriptedCarrier) {
 	s := &scriptedCarrier{nodes: nodes, heard: map[message.NodeID]time.Time{}}
-	h, err := New(Config{Carrier: s, Directory: threeNodes(), Attempt: 20 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := New(Config{Carrier: s, Directory: threeNodes(), Attempt: 20 * time.Millisecond})
 	return h, s
 }
 
@@ -229,12 +226,26 @@ func TestRetryAcknowledgesNewReplies(t *testing.T) {
 			}
 			return serve(m)
 		}})
-		slow, _ := h.seqs.Begin()
-		time.AfterFunc(500*time.Millisecond, func() { h.seqs.End(slow) })
+		slow := h.RPC.BeginTxn().Seq
+		time.AfterFunc(500*time.Millisecond, func() { h.RPC.EndSeq(slow) })
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if _, err := h.WriteAt(ctx, []byte("x"), message.HeapBase+message.PageSize); err != nil {
 			t.Fatal(err)
 		}
 	})
+}
+
+// These are limits of packages rpc and runs.
+const (
+	retainFor          = 512
+	maxAttemptsPerNode = 4
+	maxLateBlocks      = 64
+)
+
+// reopen returns another client of the nodes of h, with further settings.
+func reopen(h *Heap, cfg Config) *Heap {
+	old := h.RPC.Config
+	cfg.Carrier, cfg.Directory, cfg.Home, cfg.Attempt = old.Carrier, old.Directory, old.Home, old.Attempt
+	return New(cfg)
 }

@@ -1,15 +1,13 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"sync"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/command/scatter"
+	"dmalloc/internal/client/memory"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -34,68 +32,18 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Allocation, erro
 	return tx.reserve(ctx, size, message.AcksDefault)
 }
 
-// reserve reserves a block in the first company that has the space, and adds the item that allocates it.
+// reserve reserves a block, and adds the item that allocates it.
 func (tx *Tx) reserve(ctx context.Context, size uint64, acks message.Acks) (message.Allocation, error) {
-	ctx = fenceIfKeyed(ctx, tx.h) // under an idempotency key, fail if the heap is restored meanwhile
-
-	var alarm error // the first refusal that a nearly full disk has caused
-	for tried := map[message.CompanyID]bool{}; ; {
-		c, ok := tx.h.chooseCompany(scatter.Grouping(ctx), size, tried)
-		// The estimates may be out of date, so ask the other companies too, unless the size exceeds any company's address range.
-		if !ok && !tx.h.seqs.Keyed && size <= message.WindowSize {
-			c, ok = tx.h.emptiestCompany(0, tried) // size 0 accepts a company whatever its estimated free space
-		}
-		if !ok && alarm != nil {
-			return message.Allocation{}, alarm
-		}
-		if !ok {
-			return message.Allocation{}, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
-		}
-
-		tried[c] = true
-		seq, _ := tx.h.seqs.Begin()
-		m := message.New(message.RESERVE)
-		m.Txn = message.Txn{Client: tx.h.id, Seq: seq}
-		if tx.session != nil {
-			m.Txn = tx.session.renewer.txn(seq)
-		}
-		m.Size = size
-		m.Value = uint64(c) // the reservation's home
-		m.SetAcks(acks)
-		a, err := tx.h.sendReferable(ctx, c, m, size, tx.h.do)
-		tx.h.seqs.End(seq)
-		if err == nil {
-			err = a.Err()
-		}
-
-		if message.CodeOf(err) == message.OutOfMemory {
-			tx.h.setFreeSpace(c, a.AllocReply().Largest)
-			alarm = cmp.Or(alarm, diskAlarm(size, err))
-			continue
-		}
-		if err != nil {
-			return message.Allocation{}, err
-		}
-
-		if tx.session != nil { // its blocks are placed like those of Heap.Malloc, and not together for a quick commit
-			tx.h.noteAllocated(c, size)
-		}
-		tx.h.noteReply(ctx, c, a, 0) // updates the estimate of c's free space; 0, because the reply already counts this block
-		handle := tx.h.handleIn(a, a.Address, size)
-		take := message.Item{Kind: message.TakeBlock, Of: m.Txn, Size: size}
-		tx.items = append(tx.items, txItem{Item: take, at: a.Address, serial: handle.Serial})
-
-		home, _ := a.Address.Company() // after a referral, it is not c
-		block := message.Block{Address: a.Address, Size: size, Company: home, Behind: a.Address}
-		return message.Allocation{
-			Address: a.Address,
-			Size:    size,
-			State:   message.Allocated,
-			Blocks:  tx.h.withNodes([]message.Block{block}),
-			Acks:    acks,
-			Handle:  handle,
-		}, nil
+	var owner message.ClientID
+	if tx.session != nil {
+		owner = tx.session.renewer.id
 	}
+	r, err := tx.h.Memory.Reserve(ctx, size, acks, owner)
+	if err == nil {
+		take := message.Item{Kind: message.TakeBlock, Of: r.Txn, Size: size}
+		tx.items = append(tx.items, txItem{Item: take, at: r.Address, serial: r.Handle.Serial})
+	}
+	return r.Allocation, err
 }
 
 // reservationAt returns the TakeBlock item of the reserved block that contains a, or nil if there is none.
@@ -111,7 +59,7 @@ func (tx *Tx) reservationAt(a message.Addr) *txItem {
 // reachedBy reports whether x, a TakeBlock item, is the block that ctx means by the address a. It is not if ctx has the handle of an
 // earlier allocation there. No company checks that for a read of a reserved block.
 func (x *txItem) reachedBy(ctx context.Context, a message.Addr) bool {
-	r := referenceAt(ctx, a)
+	r := rpc.ReferenceAt(ctx, a)
 	return r == nil || r.Serial == 0 || r.Serial == x.serial
 }
 
@@ -122,7 +70,7 @@ func (tx *Tx) releaseReservations() {
 	defer cancel()
 	for _, x := range tx.items {
 		if c, ok := x.at.Company(); ok && x.Kind == message.TakeBlock && !x.Of.Renewable() {
-			_ = tx.h.sendTxnOp(ctx, c, message.ABORT, x.Of) // Of identifies the reservation
+			_ = tx.h.RPC.SendTxnOp(ctx, c, message.ABORT, x.Of) // Of identifies the reservation
 		}
 	}
 }
@@ -142,12 +90,7 @@ type renewer struct {
 }
 
 func newRenewer(h *Heap) *renewer {
-	return &renewer{h: h, id: idempotency.NewID(), companies: map[message.CompanyID]bool{}}
-}
-
-// txn returns the ID for a reservation. seq must be unique.
-func (r *renewer) txn(seq uint64) message.Txn {
-	return message.Txn{Client: r.id, Seq: message.RenewableSeq | seq}
+	return &renewer{h: h, id: rpc.NewID(), companies: map[message.CompanyID]bool{}}
 }
 
 // keep renews the reservations in company c from now on.
@@ -157,13 +100,12 @@ func (r *renewer) keep(c message.CompanyID) {
 	r.mu.Unlock()
 
 	if r.cancel == nil {
-		ctx, cancel := context.WithCancel(r.h.background.ctx)
-		r.cancel = cancel
-		r.h.background.renewers.Go(func() { r.run(ctx) })
+		r.cancel = r.h.RPC.Keep(r.run)
 	}
 }
 
 func (r *renewer) run(ctx context.Context) {
+	all := memory.RenewableTxn(r.id, 0) // stands for all reservations of its client ID
 	for wait.Sleep(ctx, renewInterval) {
 		r.mu.Lock()
 		companies := slices.Sorted(maps.Keys(r.companies))
@@ -171,7 +113,7 @@ func (r *renewer) run(ctx context.Context) {
 
 		round, cancel := context.WithTimeout(ctx, renewInterval)
 		// The next round makes up for a failure. If a reservation lapses, the commit reports it.
-		_ = wait.Each(companies, func(c message.CompanyID) error { return r.h.sendTxnOp(round, c, message.LOOK, r.txn(0)) })
+		_ = wait.Each(companies, func(c message.CompanyID) error { return r.h.RPC.SendTxnOp(round, c, message.LOOK, all) })
 		cancel()
 	}
 }

@@ -60,10 +60,7 @@ func (c *unrulyCarrier) SetDirectory(*message.Directory) {}
 // A reused request never accepts a reply to an earlier use, whatever the carrier posts after that use has ended.
 func TestReusedRequestIgnoresOldReplies(t *testing.T) {
 	c := &unrulyCarrier{rng: rand.New(rand.NewPCG(3, 4))}
-	h, err := New(Config{Carrier: c, Directory: threeNodes(), Attempt: time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := New(Config{Carrier: c, Directory: threeNodes(), Attempt: time.Millisecond})
 	var all sync.WaitGroup
 	for g := range 8 {
 		all.Go(func() {
@@ -88,67 +85,4 @@ func TestReusedRequestIgnoresOldReplies(t *testing.T) {
 	}
 	all.Wait()
 	c.tasks.Wait()
-}
-
-// A request is reused only if all its attempts have ended and none has asked for an ALIVE.
-func TestRequestReuseConditions(t *testing.T) {
-	const none = 0
-	for name, c := range map[string]struct {
-		asked bool // for an ALIVE
-		ends  int  // of two copies
-		again bool
-	}{
-		"both have ended":               {false, 2, true},
-		"one is in flight":              {false, 1, false},
-		"both are in flight":            {false, none, false},
-		"one requested ALIVE":           {true, 2, false},
-		"requested ALIVE and in flight": {true, none, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := &manualCarrier{more: make(chan struct{}, 1)}
-			h, err := New(Config{Carrier: heardNow{f}, Directory: threeNodes()})
-			if err != nil {
-				t.Fatal(err)
-			}
-			r := h.request(t.Context(), 1, message.New(message.READ))
-			r.send(0, c.asked)
-			r.send(1, false)
-			for _, s := range f.sent[:c.ends] {
-				s.done(serve(&s.m), nil)
-			}
-			r.drainEvents(t.Context())
-			r.drainEvents(t.Context())
-			r.close()
-			if again := r.h == nil; again != c.again {
-				t.Errorf("the request was reused: %v, want %v", again, c.again)
-			}
-		})
-	}
-}
-
-// heardNow is a manualCarrier whose nodes were just heard from.
-type heardNow struct{ *manualCarrier }
-
-func (heardNow) Heard(message.NodeID) time.Time { return time.Now() }
-
-// Each attempt names its own target, asks for an ALIVE only when it should, and leaves the caller's message unchanged.
-func TestCopiesNameTheirNodes(t *testing.T) {
-	f := &manualCarrier{more: make(chan struct{}, 1)}
-	h, err := New(Config{Carrier: heardNow{f}, Directory: threeNodes()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := message.New(message.READ)
-	r := h.request(t.Context(), 1, m)
-	defer r.close()
-	was := *m
-	for to := range message.NodeID(3) {
-		r.send(to, to == 1)
-		if s := f.sent[to].m; s.Target != to || s.Final != to || (s.Flags&message.NeedCallback != 0) != (to == 1) {
-			t.Errorf("to node %s: target %s, final %s, flags %b", to, s.Target, s.Final, s.Flags)
-		}
-		if !m.Equal(&was) {
-			t.Errorf("the message changed from %v to %v after it was sent to node %s", &was, m, to)
-		}
-	}
 }

@@ -20,9 +20,8 @@ const (
 // It keeps searching until it finds a node that has finished starting. A node that is still starting may have old addresses for
 // the others, and the client would not notice that for as long as this node serves its requests.
 type seeker struct {
-	options     Options
-	heap        *Heap
-	renewalLink renewalLink // connects with the same options
+	options Options
+	heap    *Heap
 
 	ctx     context.Context // ends with the Conn
 	cancel  context.CancelFunc
@@ -70,17 +69,17 @@ func (s *seeker) run() {
 func (s *seeker) search() (stillStarting bool) {
 	ctx, cancel := context.WithTimeout(s.ctx, seekTimeout)
 	defer cancel()
-	cluster := s.heap.directory().Settings.Cluster
+	cluster := s.heap.RPC.Directory().Settings.Cluster
 	c, err := seeds.First(ctx, s.options.seeds, func(ctx context.Context, address string) (*Conn, error) {
 		c, err := dialOne(ctx, address, s.options)
-		if err == nil && c.directory().Settings.Cluster != cluster {
+		if err == nil && c.RPC.Directory().Settings.Cluster != cluster {
 			_ = c.Close()
 			return nil, message.Errorf(message.Unavailable, "the node at %s belongs to another cluster", address)
 		}
 		return c, err
 	})
 	if err == nil { // otherwise the next request that finds no node starts another search
-		s.heap.setDirectory(c.directory())
+		s.heap.RPC.SetDirectory(c.RPC.Directory())
 		_ = c.Close()
 	}
 	return err == nil && c.nodeStarting
@@ -94,5 +93,4 @@ func (s *seeker) close() {
 	s.cancel()
 	s.mu.Unlock()
 	s.task.Wait()
-	s.renewalLink.close()
 }

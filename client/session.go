@@ -9,11 +9,10 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
+	"dmalloc/internal/client/commit"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/message"
 )
 
@@ -53,7 +52,7 @@ func (h *Heap) Begin(ctx context.Context) (*Session, error) {
 	}
 	s := &Session{
 		h:       h,
-		id:      idempotency.NewID(),
+		id:      rpc.NewID(),
 		blocks:  map[message.Addr]*newBlock{},
 		named:   map[string]*newBlock{},
 		renewer: newRenewer(h),
@@ -88,7 +87,7 @@ func (s *Session) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 		err = tx.checkNotFreed(a, uint64(len(p)))
 	}
 	if x := s.tx.reservationAt(a); err == nil && x != nil { // no company checks the bounds of a reserved block
-		err = Fits(s.blocks[x.at].Allocation, "read", a, uint64(len(p)))
+		err = s.blocks[x.at].Allocation.Fits("read", a, uint64(len(p)))
 	}
 	if err != nil {
 		return err
@@ -172,12 +171,12 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 	if err != nil {
 		return err
 	}
-	if err := Fits(x, action, a, n); err != nil || len(x.Blocks) != 1 { // the commit checks the size for a spanning allocation
+	if err := x.Fits(action, a, n); err != nil || len(x.Blocks) != 1 { // the commit checks the size for a spanning allocation
 		return err
 	}
 
 	c := x.Blocks[0].Company
-	if err := s.h.keys.CheckTxSize(c, 0, s.sent[c]+n); err != nil { // 0 items: only the bytes are checked here
+	if err := s.h.Store.CheckTxSize(c, 0, s.sent[c]+n); err != nil { // 0 items: only the bytes are checked here
 		return err
 	}
 	s.sent[c] += n
@@ -233,27 +232,27 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	if !s.inDoubt {
 		s.firstCommit = time.Now()
 	}
-	attempt := idempotency.RetrySince(s.firstCommit, s.inDoubt)
+	attempt := rpc.RetrySince(s.firstCommit, s.inDoubt)
 	tx, err := s.h.commitOnce(ctx, s.id, attempt, func(tx *Tx) error {
 		tx.items = s.commitItems()
-		tx.h.steps.reservedEarlier = len(s.blocks) > 0
+		tx.steps.ReservedEarlier = len(s.blocks) > 0
 		tx.planned = s.tx.planned
 		return tx.checkPlan() // fails if a restore has replaced one of its tables
 	})
 
-	if s.inDoubt && errors.As(err, new(blockedError)) { // this call was blocked, but the earlier Commit may still have succeeded
-		err = kv.StillBlocked(err)
+	if s.inDoubt && commit.IsBlocked(err) { // this call was blocked, but the earlier Commit may still have succeeded
+		err = commit.StillBlocked(err)
 	}
 
 	// After an unknown outcome, the session stays open, and Commit can be repeated under the same ID.
-	s.inDoubt = outcomeUnknown(err)
+	s.inDoubt = commit.OutcomeUnknown(err)
 	if s.inDoubt {
 		return Committed{}, err
 	}
 	// After an outage that certainly changed nothing, it stays open too. A new ID keeps the next Commit from getting this one's
 	// stored replies.
 	if rpc.IsDefinite(err) {
-		s.id = idempotency.NewID()
+		s.id = rpc.NewID()
 		return Committed{}, err
 	}
 
@@ -298,7 +297,7 @@ func (tx *Tx) explain(x txItem, err error) error {
 		return locks.Lost(name, token)
 	}
 	if x.Kind == message.CheckKey || x.Kind == message.CheckKeys {
-		return tx.h.keys.ExplainConflict(tx.ctx, x.company, x.Item, err)
+		return tx.h.Store.ExplainConflict(tx.ctx, x.company, x.Item, err)
 	}
 
 	// The check was of memory. Read the bytes again, to show how they differ.
@@ -322,4 +321,12 @@ func quoteIfText(p []byte) string {
 		return ""
 	}
 	return message.Quote(string(p))
+}
+
+// unscoped returns the context for a session's own requests. ctx may carry the session's transaction, but no other scope.
+func (s *Session) unscoped(ctx context.Context) (context.Context, error) {
+	if txOf(ctx) == s.tx {
+		return scope.Without(ctx), nil
+	}
+	return ctx, scope.Refuse(ctx)
 }

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/commit"
+	"dmalloc/internal/client/memory"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -44,7 +46,7 @@ func (s *Session) Malloc(ctx context.Context, size uint64, o MallocOptions) (mes
 }
 
 func (s *Session) malloc(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
-	if size == 0 || s.h.directory().Format() < message.RenewableFormat { // MallocWith also words the refusal of 0 bytes
+	if size == 0 || s.h.RPC.Directory().Format() < message.RenewableFormat { // MallocWith also words the refusal of 0 bytes
 		x, err := s.h.MallocWith(ctx, size, o)
 		if err == nil {
 			s.blocks[x.Address] = &newBlock{Allocation: x, allocated: true}
@@ -81,7 +83,7 @@ func (s *Session) checkNameIsFree(ctx context.Context, name string) error {
 	case message.NotAllocated:
 		return nil
 	case message.Done:
-		return message.Errorf(message.Taken, "name %s already refers to %s; choose another name, or run `name rm %[1]s` first", name, a)
+		return memory.NameTaken(name, a)
 	}
 	return err
 }
@@ -143,12 +145,12 @@ func (s *Session) assignNames(ctx context.Context) error {
 			continue
 		}
 
-		_, err := s.h.commitOnce(ctx, idempotency.NewID(), idempotency.RetrySince(time.Now(), false), func(tx *Tx) error {
-			tx.h.steps.reservedEarlier = true
+		_, err := s.h.commitOnce(ctx, rpc.NewID(), rpc.RetrySince(time.Now(), false), func(tx *Tx) error {
+			tx.steps.ReservedEarlier = true
 			tx.add(message.Item{Kind: message.TakeBlock, Of: b.reservation, Size: b.Size}, b.Address)
 			return nil
 		})
-		b.allocated = err == nil || outcomeUnknown(err)
+		b.allocated = err == nil || commit.OutcomeUnknown(err)
 		if err == nil {
 			err = s.h.Name(b.onlyItself(ctx), name, b.Address)
 		}
@@ -183,10 +185,10 @@ func (s *Session) releaseBlocks(ctx context.Context, committed bool) error {
 	defer cancel()
 	return wait.Each(unused, func(b *newBlock) error {
 		if !b.reservation.IsZero() {
-			_ = s.h.sendTxnOp(ctx, b.Blocks[0].Company, message.ABORT, b.reservation) // after an error, it lapses
+			_ = s.h.RPC.SendTxnOp(ctx, b.Blocks[0].Company, message.ABORT, b.reservation) // after an error, it lapses
 		}
 		if !b.allocated {
-			s.h.noteFreed(b.Blocks[0].Company, b.Size)
+			s.h.Memory.NoteFreed(b.Blocks[0].Company, b.Size)
 			return nil
 		}
 

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/client/commit"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -96,10 +97,7 @@ func (c *companies) heap(t *testing.T) *Heap {
 		d.Companies = append(d.Companies, message.Company{ID: id, Base: id.Base(), Limit: id.Limit(), Capacity: 8 * message.PageSize,
 			Owners: []message.Owner{{Node: 0, Replica: 1}}})
 	}
-	h, err := New(Config{Carrier: c, Directory: d, Attempt: 5 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := New(Config{Carrier: c, Directory: d, Attempt: 5 * time.Millisecond})
 	return h
 }
 
@@ -110,9 +108,9 @@ func (c *companies) settle(ctx context.Context, t *testing.T, h *Heap) {
 			for _, p := range c.all[id].Pending() {
 				var err error
 				if p.State == message.Reserved {
-					err = h.Settle(ctx, id, p.HomeCompany, p.Txn)
+					err = commit.Settle(ctx, h.RPC, id, p.HomeCompany, p.Txn)
 				} else {
-					err = h.ReleaseParts(ctx, id, p.Address, p.Txn, p.Blocks[1:])
+					err = h.Memory.ReleaseParts(ctx, id, p.Address, p.Txn, p.Blocks[1:])
 				}
 				if err != nil {
 					t.Fatalf("settle %+v: %v", p, err)
@@ -242,10 +240,10 @@ func TestReceiptAfterLostCommitReply(t *testing.T) {
 		c.settle(t.Context(), t, h)
 		parts := map[message.CompanyID][]byte{}
 		for _, at := range []message.Addr{a.Address, a.Address + spanSize - 1} {
-			p, _ := h.locate(at)
+			p, _ := h.Memory.Locate(at)
 			parts[p.Company] = message.AppendItem(nil, &message.Item{Kind: message.SetBytes, Address: p.Backing, Of: p.Txn, Data: []byte{1}})
 		}
-		err = (&Tx{h: h, ctx: losing(message.CHANGE)}).commitParts(parts, true)
+		err = commit.Transaction{Client: h.RPC, Parts: parts, Logged: true}.Commit(losing(message.CHANGE))
 		synctest.Wait()
 		var leaves int64
 		for _, x := range c.all {

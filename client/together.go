@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -19,21 +19,22 @@ type Applied struct {
 // ApplyTogether makes changes of the kinds TxWrite, TxFree and TxPut, without TTLs, in one transaction: either all of them are made,
 // or none. It is for a caller that falls back to making them one by one. That is safe only if refused is true, which means that
 // certainly nothing was changed.
-func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applied []Applied, refused bool, err error) {
+func (f ForCommands) ApplyTogether(ctx context.Context, changes []TxChange) (applied []Applied, refused bool, err error) {
+	h := f.h
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, true, err
 	}
-	sizes, err := f.h.sizesToFree(ctx, changes)
+	sizes, err := h.sizesToFree(ctx, changes)
 	if err != nil {
 		return nil, true, err
 	}
 
-	// tx.h.steps holds the options and the results of one attempt at the commit. results only serves to get the keys' versions.
+	// tx.steps holds the options and the results of one attempt at the commit. results only serves to get the keys' versions.
 	applied = make([]Applied, len(changes))
 	results := make([]TxResult, len(changes))
-	tx, err := f.h.commitOnce(ctx, idempotency.NewID(), idempotency.Attempt{}, func(tx *Tx) (err error) {
+	tx, err := h.commitOnce(ctx, rpc.NewID(), rpc.Repetition{}, func(tx *Tx) (err error) {
 		// Number the messages like the client's other requests. A delayed one then cannot overwrite the caller's later changes.
-		tx.h.steps.inOrder = true
+		tx.steps.InOrder = true
 		for i, x := range changes {
 			switch {
 			case x.Kind == TxWrite:
@@ -43,7 +44,7 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 			case x.Kind == TxPut && x.TTL == 0:
 				applied[i].Row, err = tx.h.TablePut(tx, x.Table, x.Key, x.Data, AnyVersion)
 				results[i].item = len(tx.items) // the put is the last item so far; item counts from 1
-				tx.h.steps.awaitParts = true    // wait for all companies, because their replies have the keys' new versions
+				tx.steps.AwaitParts = true      // wait for all companies, because their replies have the keys' new versions
 			default:
 				err = message.Errorf(message.InvalidArgument, "change %d is not a write, a free, or a put without a TTL", i)
 			}
@@ -54,21 +55,22 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 		return nil
 	})
 	if err != nil {
-		mayHaveCommitted := tx.h.steps.maybeDecided
+		mayHaveCommitted := tx.steps.MaybeDecided()
 		return nil, !mayHaveCommitted, err
 	}
 
 	tx.fillVersions(results)
+	indexes := tx.steps.Indexes()
 	for i, x := range changes {
 		applied[i].Row.Version = results[i].Version
 		switch x.Kind {
 		case TxFree: // update the caches as Free does; otherwise the next allocation would overlook the freed space
 			c, _ := x.Address.Company()
-			f.h.forgetSpan(x.Address)
-			f.h.noteFreed(c, sizes[i])
+			h.Memory.ForgetSpan(x.Address)
+			h.Memory.NoteFreed(c, sizes[i])
 		case TxWrite: // the bytes may be in two companies, so take the higher log index, as Write does
 			last := x.Address + message.Addr(len(x.Data)-1)
-			applied[i].Written.Index = max(tx.indexAt(x.Address), tx.indexAt(last))
+			applied[i].Written.Index = max(tx.indexAt(indexes, x.Address), tx.indexAt(indexes, last))
 		}
 	}
 	return applied, false, nil
@@ -89,7 +91,7 @@ func (h *Heap) sizesToFree(ctx context.Context, changes []TxChange) ([]uint64, e
 	sizes := make([]uint64, len(changes))
 	for some := range slices.Chunk(frees, maxLookups) {
 		err := wait.Each(some, func(i int) error {
-			x, err := h.lookupStored(ctx, changes[i].Address)
+			x, err := h.Memory.LookupStored(ctx, changes[i].Address)
 			sizes[i] = x.Size
 			return err
 		})
@@ -101,9 +103,7 @@ func (h *Heap) sizesToFree(ctx context.Context, changes []TxChange) ([]uint64, e
 }
 
 // indexAt returns the index of the log entry that holds the committed transaction's change of an address.
-func (tx *Tx) indexAt(a message.Addr) uint64 {
-	p, _ := tx.h.locate(a) // the commit has found it
-	tx.h.steps.mu.Lock()
-	defer tx.h.steps.mu.Unlock()
-	return tx.h.steps.logged[p.Company]
+func (tx *Tx) indexAt(indexes map[message.CompanyID]uint64, a message.Addr) uint64 {
+	p, _ := tx.h.Memory.Locate(a) // the commit has found it
+	return indexes[p.Company]
 }

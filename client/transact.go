@@ -6,22 +6,22 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
+	"dmalloc/internal/client/commit"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 
 // This file runs a transaction that is given as data. Tx.fill turns its checks and changes into the items of a Tx, in the same
-// order, and Heap.commitOnce (txsteps.go) commits those.
+// order, and Heap.commitOnce commits those.
 //
 // Two kinds of retry are involved:
 //
@@ -114,13 +114,6 @@ type transactResult struct {
 	Results []TxResult
 }
 
-const (
-	// maxReplayedAttempts is how many attempts a repetition replays before it asks the directory for the result.
-	maxReplayedAttempts = 4
-	// resultWait bounds the time spent on storing or fetching a result. A transaction does not depend on the directory.
-	resultWait = time.Second
-)
-
 // errRecalled ends the attempts of a transaction whose result the directory has.
 var errRecalled = errors.New("the transaction has already committed")
 
@@ -132,19 +125,19 @@ var errRecalled = errors.New("the transaction has already committed")
 // where a repetition can recall it.
 func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult, err error) {
 	// commitOnce derives each attempt's client ID from id, so all repetitions must use the same one.
-	id := idempotency.NewID()
-	if h.key != nil {
-		id = h.key.ID
+	id := rpc.NewID()
+	if h.RPC.Key() != nil {
+		id = h.RPC.Key().ID
 	}
 
 	// recalled asks the directory for the result of an earlier repetition, and stores it in out.
 	recalled := func() bool {
-		if h.key == nil {
+		if h.RPC.Key() == nil {
 			return false
 		}
-		soon, cancel := rpc.WithTimeout(ctx, caller{h}, resultWait)
+		soon, cancel := h.RPC.WithTimeout(ctx, commit.DirectoryWait)
 		defer cancel()
-		first, found, err := idempotency.Recall[transactResult](soon, caller{h}, idempotency.ResultLabel)
+		first, found, err := idempotency.EarlierResult[transactResult](soon, h.RPC)
 		out = first
 		return found && err == nil
 	}
@@ -152,22 +145,22 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	// commitOnce calls the function once for each attempt, with a new Tx. After several attempts, a repetition asks the directory
 	// for the result instead of replaying the rest.
 	attempts := 0
-	spanned := false             // an attempt has met a spanning allocation, which is known only once that attempt is over
-	epoch := h.directory().Epoch // to detect later that the directory has changed
-	var last *txSteps            // what the companies have replied to the latest attempt
-	tx, err := h.commitOnce(ctx, id, h.attempt, func(tx *Tx) (err error) {
-		if last != nil && last.spanned {
+	spanned := false                 // an attempt has met a spanning allocation, which is known only once that attempt is over
+	epoch := h.RPC.Directory().Epoch // to detect later that the directory has changed
+	var last *commit.Steps           // what the companies have replied to the latest attempt
+	tx, err := h.commitOnce(ctx, id, h.RPC.Repetition(), func(tx *Tx) (err error) {
+		if last != nil && last.Spanned() {
 			spanned = true
 		}
-		last = tx.h.steps
+		last = tx.steps
 		attempts++
-		if attempts == maxReplayedAttempts+1 && recalled() {
+		if attempts == commit.MaxReplayedAttempts+1 && recalled() {
 			return errRecalled
 		}
 		out.Results, err = tx.fill(t)
 		return err
 	})
-	spanned = spanned || last.spanned
+	spanned = spanned || last.Spanned()
 
 	// Turn a failure into the caller's error. The first matching case counts. tx.items begins with the checks of t.If, so a
 	// failed item after those is one that a change has added.
@@ -177,8 +170,8 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		// Nothing has failed, so the result is completed below.
 	case errors.Is(err, errRecalled), spanned && recalled(): // recalled has put an earlier call's result in out
 		return out, nil
-	case h.key != nil && errors.As(err, new(blockedError)): // time ran out, but another repetition may still commit
-		return transactResult{}, kv.StillBlocked(err)
+	case h.RPC.Key() != nil && commit.IsBlocked(err): // time ran out, but another repetition may still commit
+		return transactResult{}, commit.StillBlocked(err)
 	case failed < 0: // no check is known to have failed
 		return transactResult{}, err
 	case failed < len(t.If):
@@ -186,7 +179,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	case slots.IsMarker(tx.items[failed].Key): // the check that the table still exists
 		// If the cached directory was out of date, the name may belong to a new table now, so start again. Under an idempotency key
 		// that would not help: the attempts would have the same client IDs, and get the stored refusal.
-		if h.key == nil && rpc.CurrentDirectory(ctx, caller{h}).Epoch > epoch {
+		if h.RPC.Key() == nil && h.RPC.CurrentDirectory(ctx).Epoch > epoch {
 			return h.transact(ctx, t)
 		}
 		dropped := message.Errorf(message.Missing, "a table that the transaction uses has been dropped; nothing was changed")
@@ -199,16 +192,16 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 
 	versionsStored := tx.fillVersions(out.Results)
 	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changedCompanies()}
-	if h.key == nil {
+	if h.RPC.Key() == nil {
 		return out, nil
 	}
 
 	// Store a result that a repetition could not reproduce. If another repetition has stored one first, that one counts.
 	reportsVersion := func(x TxChange) bool { return x.Kind == TxPut || x.Kind == TxIncrement }
-	if attempts > maxReplayedAttempts || spanned || (slices.ContainsFunc(t.Do, reportsVersion) && !versionsStored) {
-		soon, cancel := rpc.WithTimeout(ctx, caller{h}, resultWait)
+	if attempts > commit.MaxReplayedAttempts || spanned || (slices.ContainsFunc(t.Do, reportsVersion) && !versionsStored) {
+		soon, cancel := h.RPC.WithTimeout(ctx, commit.DirectoryWait)
 		defer cancel()
-		first, err := idempotency.PinResult(soon, caller{h}, func() (transactResult, error) { return out, nil })
+		first, err := idempotency.StoreResult(soon, h.RPC, func() (transactResult, error) { return out, nil })
 		if err == nil { // the transaction has committed in any case, so a failure to store the result is not an error
 			return first, nil
 		}
@@ -224,10 +217,8 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 // stored reports whether a repetition is sure to find the same versions. That takes a single company, whose stored reply to the
 // commit has the report, and items that depend on no read.
 func (tx *Tx) fillVersions(results []TxResult) (stored bool) {
-	tx.h.steps.mu.Lock()
-	newest := maps.Clone(tx.h.steps.lastVersion)
-	stored = len(tx.h.steps.logged) == 1 && !tx.h.steps.readsKeys
-	tx.h.steps.mu.Unlock()
+	newest := tx.steps.LastVersions()
+	stored = len(tx.steps.Indexes()) == 1 && !tx.readsKeys
 
 	reported := map[int]uint64{} // by index in tx.items
 	for i := len(tx.items) - 1; i >= 0; i-- {
@@ -248,7 +239,7 @@ func (tx *Tx) fillVersions(results []TxResult) (stored bool) {
 			continue
 		}
 		stored = false
-		now, err := tx.h.keys.ReadKey(tx.ctx, x.company, x.Key)
+		now, err := tx.h.Store.ReadKey(tx.ctx, x.company, x.Key)
 		unchanged := err == nil && now.Kind == x.Value && string(now.Data) == string(x.Data) // x.Value is the value's kind
 		if unchanged {
 			r.Version = now.Version
@@ -294,7 +285,7 @@ func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 	// A dropped table has no keys, so it would pass these checks although a new table of that name has the key. The checks of the
 	// tables come last, because stored refusals identify a check by its position.
 	for _, key := range absent {
-		tx.h.keys.Tx(tx).RequireTable(key)
+		tx.h.Store.Tx(tx).RequireTable(key)
 	}
 	return results, nil
 }
@@ -307,15 +298,15 @@ func (tx *Tx) check(c TxCheck) (key kv.Key, err error) {
 	}
 	if c.Table != "" {
 		// Encode the key as the table stores it, and add a check of its version.
-		err = tx.h.keys.WithTable(tx, c.Table, func(s *kv.Schema) error {
+		err = tx.h.Store.WithTable(tx, c.Table, func(s *kv.Schema) error {
 			b, err := s.KeyCodec.Parse(c.Key)
 			if err != nil {
 				return err
 			}
 			full, err := s.StoredKey(kv.SpaceKeys, b)
 			if err == nil {
-				key = kv.Key{Store: &tx.h.keys, Schema: s, Stored: full}
-				tx.h.keys.Tx(tx).CheckKey(s.CompanyOf(full), full, c.Version)
+				key = kv.Key{Store: tx.h.Store, Schema: s, Stored: full}
+				tx.h.Store.Tx(tx).CheckKey(s.CompanyOf(full), full, c.Version)
 			}
 			return err
 		})
@@ -359,7 +350,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		// decides: it answers a repetition with its stored reply.
 		code := message.CodeOf(err)
 		gone := code == message.NotAllocated || code == message.AlreadyFree
-		reused := code == message.InvalidArgument && tx.h.key != nil // a is inside another allocation
+		reused := code == message.InvalidArgument && tx.h.RPC.Key() != nil // a is inside another allocation
 		if gone || reused {
 			tx.add(message.Item{Kind: message.FreeBlock, Size: 1}, a) // the true size is unknown, and 0 would be invalid
 			err = nil
@@ -377,19 +368,19 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		// A put into a content-addressed table reads its key, and does not set it if the content is already stored.
 		isRead := func(y txItem) bool { return y.Kind == message.CheckKey && !slots.IsMarker(y.Key) }
 		if slices.ContainsFunc(tx.items[earlier:], isRead) {
-			tx.h.steps.readsKeys = true
+			tx.readsKeys = true
 		}
 		if last := len(tx.items); last > 0 && tx.items[last-1].Kind == message.SetKey {
 			r.item = last
-			tx.h.steps.awaitParts = true // wait for all companies, because their replies have the keys' new versions
+			tx.steps.AwaitParts = true // wait for all companies, because their replies have the keys' new versions
 		}
 		return r, err
 	case TxRemove, TxIncrement, TxExpire, TxPersist:
 		r = TxResult{Key: x.Key}
-		err = kv.WithKey(tx, &tx.h.keys, x.Table, x.Key, func(k kv.Key) error { return tx.changeKey(x, k) })
+		err = kv.WithKey(tx, tx.h.Store, x.Table, x.Key, func(k kv.Key) error { return tx.changeKey(x, k) })
 		if x.Kind == TxIncrement { // its result has the key's new version, like that of TxPut
 			r.item = len(tx.items)
-			tx.h.steps.awaitParts = true
+			tx.steps.AwaitParts = true
 		}
 	default:
 		err = message.Errorf(message.InvalidArgument, "unknown change type %d", x.Kind)
@@ -410,7 +401,7 @@ func (tx *Tx) changeKey(x TxChange, k kv.Key) (err error) {
 			err = k.Expire(tx, AnyVersion, x.TTL)
 		}
 	default: // TxRemove
-		_, err = tx.h.keys.Put(tx, k.Schema, k.Stored, nil, 0, AnyVersion) // a nil value removes the key
+		_, err = tx.h.Store.Put(tx, k.Schema, k.Stored, nil, 0, AnyVersion) // a nil value removes the key
 	}
 	return err
 }

@@ -61,6 +61,3 @@ func (tx *Tx) writesNear(from, to message.Addr) (all []int) {
 	slices.Sort(all)
 	return slices.Compact(all)
 }
-
-// ItemsOf completes kv.TxLog. It returns the indexes of the checks and changes of a key.
-func (l txLog) ItemsOf(key []byte) []int { return l.tx.indexed().keys[string(key)] }

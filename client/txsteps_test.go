@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/message"
 )
 
@@ -25,12 +25,12 @@ func TestRetriesOfAContendedTransactionMakeProgress(t *testing.T) {
 			}
 			return a
 		}}
-		h, id := r.open(t), idempotency.NewID()
+		h, id := r.open(t), rpc.NewID()
 		commit := func(h *Heap) {
 			t.Helper()
 			var err error
 			for range 20 {
-				if _, err = h.commitOnce(withTimeout(t, time.Second), id, idempotency.Attempt{}, func(tx *Tx) error { return tx.Add(leasedPage, 1) }); err == nil {
+				if _, err = h.commitOnce(withTimeout(t, time.Second), id, rpc.Repetition{}, func(tx *Tx) error { return tx.Add(leasedPage, 1) }); err == nil {
 					break
 				}
 			}

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"strconv"
@@ -82,4 +83,14 @@ func (h *Handle) UnmarshalText(text []byte) error {
 	}
 	*h = x
 	return nil
+}
+
+// Allocation returns the allocation in a successful reply with an [AllocatedReply]. Its blocks lack their nodes.
+func (m *Message) Allocation() Allocation {
+	x := Allocation{Address: m.Address, Size: m.Size, State: Allocated, Blocks: m.Blocks}
+	x.Handle = Handle{Address: m.Address, Size: m.Size, Serial: cmp.Or(m.AllocatedReply().Serial, UnstampedSerial(m.Index))}
+	if x.Handle.Serial != 0 {
+		x.Handle.Txn = m.Txn
+	}
+	return x
 }

@@ -131,3 +131,17 @@ func (d *Directory) DiskAlarm(id CompanyID) string {
 	}
 	return ""
 }
+
+// Fits checks that the n bytes at address a are within the allocation. OutOfBounds means that they extend past its end, and
+// NotAllocated that x does not contain a. action names the operation in the error text: "read" or "write".
+func (x Allocation) Fits(action string, a Addr, n uint64) error {
+	if a < x.Address || uint64(a-x.Address) >= x.Size {
+		return Errorf(NotAllocated, "%s is outside the allocation of %s at %s; run `t` to list the allocations",
+			a, SizeText(x.Size), x.Address)
+	}
+	if left := x.Size - uint64(a-x.Address); n > left {
+		return Errorf(OutOfBounds, "cannot %s %s at %s: the allocation of %s at %s has only %s left from that address",
+			action, SizeText(n), a, SizeText(x.Size), x.Address, SizeText(left))
+	}
+	return nil
+}

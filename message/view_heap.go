@@ -41,6 +41,36 @@ func (m *Message) AllocatedReply() AllocatedReply {
 	return AllocatedReply{Size: m.Size, Serial: m.Value, Tag: m.Token}
 }
 
+// ReserveRequest is a RESERVE.
+type ReserveRequest struct {
+	Size uint64
+	Home uint64 // the ID of the company that decides the transaction, which the receiver must validate
+	Acks Acks
+}
+
+func (v ReserveRequest) Operands() Operands {
+	return Operands{Size: v.Size, Value: v.Home, Length: uint64(v.Acks)}
+}
+
+func (m *Message) ReserveRequest() ReserveRequest {
+	return ReserveRequest{Size: m.Size, Home: m.Value, Acks: m.Acks()}
+}
+
+// CommitRequest is a COMMIT. Message.Blocks lists the parts that other companies have reserved.
+type CommitRequest struct {
+	Size     uint64 // of the whole allocation
+	HomeSize uint64 // of the first block, which the home stores itself
+	Acks     Acks
+}
+
+func (v CommitRequest) Operands() Operands {
+	return Operands{Size: v.Size, Value: v.HomeSize, Length: uint64(v.Acks)}
+}
+
+func (m *Message) CommitRequest() CommitRequest {
+	return CommitRequest{Size: m.Size, HomeSize: m.Value, Acks: m.Acks()}
+}
+
 // CASRequest is a CAS, which stores New if the word equals Old.
 type CASRequest struct {
 	Old uint64

@@ -161,7 +161,7 @@ func TestAcksSkipReplacedOwner(t *testing.T) {
 			m.Size = 100
 			for {
 				short, stop := context.WithTimeout(ctx, 30*time.Second)
-				a, err := heap.Forward(short, c.ID, m)
+				a, err := heap.RPC.Forward(short, c.ID, m)
 				stop()
 				if err == nil && a.Status == message.Done {
 					break

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
@@ -201,7 +202,7 @@ func (n *Node) checkMembership(replicas []replicaKey) {
 	n.assign.checkingMembership.Start(n.spawn, func() { // does nothing while the previous check is running
 		for _, s := range replicas {
 			ctx, cancel := wait.Within(n.ctx, memberTimeout)
-			member, err := n.heap.Member(ctx, s.company, s.replica)
+			member, err := membership.HasReplica(ctx, n.heap.RPC, s.company, s.replica)
 			cancel()
 			if err == nil && !member {
 				n.assign.mu.Lock()

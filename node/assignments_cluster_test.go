@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/testing/testcluster"
@@ -57,10 +58,10 @@ func TestRaftMemberIsNotDeleted(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
-		if is, err := h.Nodes[0].Heap().Member(ctx, r.ID, r.Replica); err != nil || !is {
+		if is, err := membership.HasReplica(ctx, h.Nodes[0].Heap().RPC, r.ID, r.Replica); err != nil || !is {
 			t.Errorf("Member of a voter = %v, %v; want true", is, err)
 		}
-		if is, err := h.Nodes[0].Heap().Member(ctx, r.ID, 99); err != nil || is {
+		if is, err := membership.HasReplica(ctx, h.Nodes[0].Heap().RPC, r.ID, 99); err != nil || is {
 			t.Errorf("Member of an unknown replica = %v, %v; want false", is, err)
 		}
 		n.AssignMu().Lock()
@@ -174,12 +175,12 @@ func TestUnlistedRaftMemberIsRemoved(t *testing.T) {
 			for owners := c.OwnerNodes(); slices.Contains(owners, spare); spare++ {
 			}
 			// The leader checks only periodically, so the move is usually abandoned before Raft sees it.
-			err := n.Heap().Change(ctx, message.MOVE, message.Move{Company: id, Node: spare, From: c.Owners[2].Replica, Epoch: d.Epoch})
+			err := n.Heap().RPC.Change(ctx, message.MOVE, message.Move{Company: id, Node: spare, From: c.Owners[2].Replica, Epoch: d.Epoch})
 			if err == nil {
-				err = n.Heap().Change(ctx, message.MOVE, message.Move{Company: id, Node: message.NoNode, From: c.Next, Epoch: d.Epoch + 1})
+				err = n.Heap().RPC.Change(ctx, message.MOVE, message.Move{Company: id, Node: message.NoNode, From: c.Next, Epoch: d.Epoch + 1})
 			}
 			if err == nil {
-				err = n.Heap().Change(ctx, message.REPLACE, message.Move{Company: id, Node: message.NoNode, Replica: c.Next})
+				err = n.Heap().RPC.Change(ctx, message.REPLACE, message.Move{Company: id, Node: message.NoNode, Replica: c.Next})
 			}
 			if err != nil {
 				if ctx.Err() != nil {
@@ -204,7 +205,7 @@ func TestUnlistedRaftMemberIsRemoved(t *testing.T) {
 				continue
 			}
 			for is := true; is; time.Sleep(20 * time.Millisecond) {
-				if is, err = n.Heap().Member(ctx, id, c.Next); err != nil {
+				if is, err = membership.HasReplica(ctx, n.Heap().RPC, id, c.Next); err != nil {
 					t.Fatalf("company %s: replica %d: %v", id, c.Next, err)
 				}
 			}

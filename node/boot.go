@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/client/registers"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -30,7 +31,7 @@ func (n *Node) announceStart() {
 	waiting := n.beginWait("the directory to record this start")
 	for n.ctx.Err() == nil {
 		ctx, cancel := wait.Within(n.ctx, startAttemptTimeout)
-		err := n.heap.Change(ctx, message.BOOT, me)
+		err := n.heap.RPC.Change(ctx, message.BOOT, me)
 		cancel()
 		switch message.CodeOf(err) {
 		case message.Done:
@@ -38,7 +39,7 @@ func (n *Node) announceStart() {
 			close(n.announced) // tells the failure detector
 			// If registers are signed, add this node's key to the directory's writers now. A failure is harmless: the first write of
 			// a signed register then does it, but needs the directory's leader.
-			_ = n.heap.ListKey(n.ctx)
+			_ = registers.ListKey(n.ctx, n.heap.RegisterClient)
 			return
 		case message.Corrupt: // the files are an old copy, or this program is too old for the cluster's data format
 			n.fail(err)
@@ -74,7 +75,7 @@ func (n *Node) checkRecord() error {
 	waiting := n.beginWait("a read of the directory")
 	for n.cfg.CheckLastStart != nil && n.ctx.Err() == nil {
 		ctx, cancel := wait.Within(n.ctx, startAttemptTimeout)
-		d, err := n.heap.Decided(ctx) // the linearizable read
+		d, err := n.heap.RPC.Decided(ctx) // the linearizable read
 		cancel()
 		if err == nil {
 			return n.cfg.CheckLastStart(*cmp.Or(d.Node(n.cfg.ID), &message.Node{ID: n.cfg.ID}))

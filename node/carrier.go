@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// The methods in this file make host a client.Carrier. The node's own client reaches this node without a socket, and the
+// The methods in this file make host a rpc.Carrier. The node's own client reaches this node without a socket, and the
 // others through the transport.
 
 // Ask sends a request to a node, and passes the reply to s, together with the caller's tag. It returns an ID for Forget, which

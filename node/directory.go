@@ -111,7 +111,7 @@ func (n *Node) checkDirectories() {
 		n.directory.encode(s)
 	}
 	for _, h := range []*client.Heap{n.heap, n.nearHeap} {
-		if h.RepairDirectory(s.value) {
+		if h.RPC.RepairDirectory(s.value) {
 			n.cfg.Log.Error(integrity.DamagedCopy, "copy", "the directory of the node's own client", "action", "replaced it")
 		}
 	}
@@ -188,7 +188,7 @@ func (n *Node) freshDirectory(ctx context.Context) (*message.Directory, error) {
 		return n.checkedDirectory().value, nil
 	}
 
-	d, err := n.heap.Decided(ctx) // the directory as committed by a majority of its owners
+	d, err := n.heap.RPC.Decided(ctx) // the directory as committed by a majority of its owners
 	if err == nil {
 		n.adoptDirectory(d)
 	}

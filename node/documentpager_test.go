@@ -72,7 +72,7 @@ func TestPagerIsNotifiedOfWatchers(t *testing.T) {
 		defer cancel()
 		n, r := h.Any(), &recorder{t: t, called: make(chan struct{})}
 		testcluster.Must[message.Table](t)(n.Heap().MakeNamespace(ctx, "todo", message.Pager{}))
-		heap := testcluster.Must[*client.Heap](t)(client.New(client.Config{Carrier: n.Carrier(), Home: n.Config().ID, HomeFirst: true, Directory: n.CachedDirectory(), Pager: r}))
+		heap := client.New(client.Config{Carrier: n.Carrier(), Home: n.Config().ID, HomeFirst: true, Directory: n.CachedDirectory(), Pager: r})
 		l := h.Listen()
 		s := testcluster.Must[*web.Server](t)(web.New(web.Config{Heap: node.WebHeap(heap), Listener: l}))
 		served := make(chan error, 1)

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/cluster/leadership"
 	"dmalloc/internal/server/company/owner"
@@ -28,7 +29,7 @@ const IdentityFile = identityFile
 
 var ParseClusterID = parseClusterID
 
-func WebHeap(h *client.Heap) web.Heap { return webHeap{h} }
+func WebHeap(h *client.Heap) web.Heap { return web.Client{Heap: h} }
 
 // Parts of a node.
 
@@ -38,7 +39,7 @@ func (n *Node) Transport() *transport.Transport { return n.transport }
 func (n *Node) Stats() *stats.Stats             { return n.stats }
 func (n *Node) Jobs() *job.Runner               { return n.jobs }
 func (n *Node) Holder() *holder.Holder          { return n.holder }
-func (n *Node) Carrier() client.Carrier         { return host{n} }
+func (n *Node) Carrier() rpc.Carrier            { return host{n} }
 func (n *Node) Session() uint64                 { return n.session() }
 func (n *Node) Counters() []message.Counter     { return n.counters() }
 func (n *Node) WriteMetrics(w io.Writer)        { n.writeMetrics(w) }

@@ -1,8 +1,10 @@
 package node
 
 import (
+	"context"
 	"path/filepath"
 
+	"dmalloc/client/registers"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/server/registers/quorum"
 	"dmalloc/internal/transport/sigcache"
@@ -16,7 +18,7 @@ func (n *Node) openRegisters() (err error) {
 		signing = &quorum.Signing{
 			Key:       sigcache.Key{PrivateKey: signed.PrivateKey(n.receipts.Key().Private())},
 			Directory: n.directory.Load(),
-			Client:    n.heap,
+			Client:    signedRegisters{n.heap.RegisterClient},
 		}
 	}
 
@@ -57,4 +59,15 @@ func (n *Node) openRegisters() (err error) {
 		}
 	})
 	return nil
+}
+
+// signedRegisters is the node's client as a quorum.Coordinator.
+type signedRegisters struct{ client registers.RegisterClient }
+
+func (s signedRegisters) CopyRegister(ctx context.Context, id message.RegisterID, epoch uint64) (message.Tag, error) {
+	return registers.CopyRegister(ctx, s.client, id, epoch)
+}
+
+func (s signedRegisters) AuditRegister(ctx context.Context, id message.RegisterID) {
+	registers.AuditRegister(ctx, s.client, id)
 }

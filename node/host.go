@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// host is the node as other packages see it: it implements service.Host, client.Carrier, owner.Sender, owner.Observer and the
+// host is the node as other packages see it: it implements service.Host, rpc.Carrier, owner.Sender, owner.Observer and the
 // failure detector's carrier. It is the only type that holds a *Node, and exists so that Node need not export these methods.
 type host struct{ n *Node }
 

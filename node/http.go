@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"crypto/tls"
 	"fmt"
 	"slices"
@@ -10,9 +9,7 @@ import (
 	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/server/observe/observer"
 	"dmalloc/internal/server/web"
-	"dmalloc/internal/server/web/documents"
-	"dmalloc/internal/server/web/features"
-	"dmalloc/internal/server/web/tables"
+	_ "dmalloc/internal/server/web/features" // registers the routes
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -78,8 +75,8 @@ func (n *Node) openWeb() (err error) {
 		Debug:      n.cfg.Debug,
 
 		// How it reaches the cluster.
-		Heap:      webHeap{n.heap},
-		Observer:  webHeap{outside.Heap},
+		Heap:      web.Client{Heap: n.heap},
+		Observer:  web.Client{Heap: outside.Heap},
 		Control:   n.control,
 		Graph:     outside.Graph,
 		Directory: n.directorySince,
@@ -112,28 +109,3 @@ func (n *Node) openWeb() (err error) {
 
 // SetTokens replaces Config.Tokens. The node must serve HTTP.
 func (n *Node) SetTokens(tokens [][]byte) error { return n.web.SetTokens(tokens) }
-
-// webHeap is the node's client as package web sees it. Its methods adapt those of client.Heap to the interfaces of that package.
-type webHeap struct{ *client.Heap }
-
-var _ features.Heap = webHeap{}
-
-func (w webHeap) Idempotent(id message.ClientID, a client.Attempt) web.Heap {
-	return webHeap{w.IdempotentAttempt(id, a)}
-}
-
-func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (documents.DocumentWatch, error) {
-	d, err := w.Heap.OpenDocuments(ctx, seen)
-	if err != nil { // a nil *DocumentWatch would make a non-nil interface
-		return nil, err
-	}
-	return d, nil
-}
-
-func (w webHeap) WatchKeys(ctx context.Context, table string, o client.WatchOptions) (tables.TableWatch, error) {
-	t, err := w.Heap.OpenTableWatch(ctx, table, o)
-	if err != nil {
-		return nil, err
-	}
-	return t, nil
-}

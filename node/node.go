@@ -12,6 +12,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"dmalloc/client"
+	"dmalloc/client/registers"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/cluster/latency"
 	"dmalloc/internal/server/cluster/leadership"
@@ -281,17 +282,11 @@ func (n *Node) openClients() (err error) {
 		Runs:      n.runs,
 		Uptime:    n.cfg.Uptime,
 	}
-	n.heap, err = client.New(c)
-	if err != nil {
-		return err
-	}
+	n.heap = client.New(c)
 
 	c.Near = true
-	n.nearHeap, err = client.New(c)
-	if err != nil {
-		return err
-	}
-	n.nearHeap.SignAs(n.heap) // both write signed registers with the same key
+	n.nearHeap = client.New(c)
+	registers.SignAs(n.nearHeap.RegisterClient, n.heap.RegisterClient)
 	return nil
 }
 
@@ -377,7 +372,7 @@ func (n *Node) Close() {
 	// Close what they have used. After a failed start, some of it does not exist.
 	for _, h := range []*client.Heap{n.heap, n.nearHeap} {
 		if h != nil {
-			h.StopBackground()
+			client.Stop(h)
 		}
 	}
 	if n.runs != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -159,7 +160,7 @@ func TestNodeJoinsAndLeaves(t *testing.T) {
 		waitServing(h, 6, d)
 		begin = time.Now()
 		ctx := context.Background()
-		if err := h.Heap().Dismiss(ctx, 1); err != nil {
+		if err := membership.Dismiss(ctx, h.Heap().RPC, 1); err != nil {
 			t.Fatal(err)
 		}
 		d = h.WaitDirectory("leaving", func(d *message.Directory) bool { return d.Nodes[1].Gone && placementStable(d, noneDead) })

@@ -68,7 +68,7 @@ func (n *Node) compareWithOwners() string {
 
 // statusOf returns the status of another node, or nil if it does not answer.
 func (n *Node) statusOf(ctx context.Context, id message.NodeID) *message.NodeStatus {
-	a, err := n.heap.Ask(ctx, id, message.New(message.STATUS))
+	a, err := n.heap.RPC.AskNode(ctx, id, message.New(message.STATUS))
 	if err != nil {
 		return nil
 	}

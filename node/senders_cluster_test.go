@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -66,16 +67,16 @@ func TestClientsCannotChangePlacement(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.SetPeers(h.Peers())
-			if err := c.Dismiss(ctx, 99); message.CodeOf(err) != map[bool]message.Code{false: message.Forbidden, true: message.NoSuchNode}[launcher] {
+			if err := membership.Dismiss(ctx, c.RPC, 99); message.CodeOf(err) != map[bool]message.Code{false: message.Forbidden, true: message.NoSuchNode}[launcher] {
 				t.Errorf("launcher %v: %v", launcher, err)
 			}
 			_ = c.Close()
 		}
 		c := h.Dial(1)
-		if id, err := c.Admit(ctx, message.Node{Key: 3}); err != nil || id != 3 {
+		if id, err := membership.Admit(ctx, c.RPC, message.Node{Key: 3}); err != nil || id != 3 {
 			t.Errorf("admitted as %s, %v", id, err)
 		}
-		if err := c.Change(ctx, message.REGCHANGE, []message.NodeID{0, 1, 2}); err != nil {
+		if err := c.RPC.Change(ctx, message.REGCHANGE, []message.NodeID{0, 1, 2}); err != nil {
 			t.Error(err)
 		}
 	})

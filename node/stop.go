@@ -63,7 +63,7 @@ func (n *Node) awaitFlushes(ctx context.Context) {
 			// Announcing the shutdown makes the peer flush: see answerTest.
 			m := message.New(message.TEST)
 			message.Set(m, message.PingRequest{AskShutdown: true, Echo: n.session()})
-			if _, err := n.heap.Ask(ctx, peer.ID, m); err != nil {
+			if _, err := n.heap.RPC.AskNode(ctx, peer.ID, m); err != nil {
 				return err
 			}
 			if !wait.Sleep(ctx, drainPoll) {

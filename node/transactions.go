@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/client/commit"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
@@ -78,11 +79,11 @@ func (n *Node) resolveTransactions(
 func (n *Node) resolve(ctx context.Context, r *owner.Replica, p company.Pending) error {
 	switch {
 	case len(p.Others) > 0: // this company is its home and has committed it; the other companies still need the commit
-		return n.heap.Conclude(ctx, r.ID, p.Txn, p.Others)
+		return commit.Conclude(ctx, n.heap.RPC, r.ID, p.Txn, p.Others)
 	case p.State == message.Reserved: // it is prepared here, so ask its home for the outcome, and commit or abort
-		return n.heap.Settle(ctx, r.ID, p.HomeCompany, p.Txn)
+		return commit.Settle(ctx, n.heap.RPC, r.ID, p.HomeCompany, p.Txn)
 	default: // a freed allocation still has parts in other companies
 		// The first block is the one in this company. multistep.Since makes the command fail if the heap is restored meanwhile.
-		return n.heap.ReleaseParts(multistep.Since(ctx, r.ID, r.Generation), r.ID, p.Address, p.Txn, p.Blocks[1:])
+		return n.heap.Memory.ReleaseParts(multistep.Since(ctx, r.ID, r.Generation), r.ID, p.Address, p.Txn, p.Blocks[1:])
 	}
 }

@@ -83,7 +83,7 @@ func TestFormatRisesAfterTheLastNode(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := startRolling(t)
 		c.upgrade(0, 1)
-		testcluster.Must[*message.Message](t)(c.Heap().Forward(t.Context(), 0, message.New(message.LEADER))) // to node 0
+		testcluster.Must[*message.Message](t)(c.Heap().RPC.Forward(t.Context(), 0, message.New(message.LEADER))) // to node 0
 		time.Sleep(10 * time.Second)
 		expectFormat(c.Cluster, "while node 2 runs the previous release", message.PreviousFormat)
 
@@ -226,7 +226,7 @@ func TestNewOperationWaitsForItsFormat(t *testing.T) {
 		c := startRolling(t)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		a, err := c.Heap().Forward(ctx, 0, message.New(message.MASTER))
+		a, err := c.Heap().RPC.Forward(ctx, 0, message.New(message.MASTER))
 		if want := "MASTER needs data format 10"; err != nil || a.Status != message.Unsupported || !strings.Contains(a.Text, want) {
 			t.Errorf("during the upgrade, the request got %v (error %v), want unsupported with %q", a, err, want)
 		}
@@ -234,7 +234,7 @@ func TestNewOperationWaitsForItsFormat(t *testing.T) {
 		before := c.Nodes[0].CachedDirectory()
 		c.upgrade(0, 1, 2)
 		awaitLatestFormat(c.Cluster)
-		if a, err := c.Heap().Forward(ctx, 0, message.New(message.MASTER)); err != nil || a.Status != message.Done {
+		if a, err := c.Heap().RPC.Forward(ctx, 0, message.New(message.MASTER)); err != nil || a.Status != message.Done {
 			t.Errorf("after the upgrade, the request got %v (error %v), want success", a, err)
 		}
 
@@ -281,7 +281,7 @@ func TestUnknownFormatIsRefusedBeforeTheLog(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		m := message.New(message.UPGRADE)
 		m.Value = message.LatestFormat + 1
-		if a, err := testcluster.New(t, 1).Heap().Forward(t.Context(), 0, m); err != nil || !strings.Contains(a.Text, "node 0 runs a version") {
+		if a, err := testcluster.New(t, 1).Heap().RPC.Forward(t.Context(), 0, m); err != nil || !strings.Contains(a.Text, "node 0 runs a version") {
 			t.Errorf("%v, %v", a, err)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mattn/go-runewidth"
 
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/command/listing"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
@@ -39,7 +40,7 @@ const (
 // nameCache caches the names that completion fetches from the cluster. If a fetch fails or is slow, the previous names remain.
 type nameCache struct {
 	ctx  context.Context // of the shell
-	heap Heap
+	heap api.Heap
 
 	mu      sync.Mutex           // guards what follows
 	names   map[string][]string  // by key, which is usually a placeholder such as COMPANY
@@ -55,7 +56,7 @@ func (l *nameCache) setAliases(names []string) {
 	l.aliases = names
 }
 
-func newNameCache(ctx context.Context, heap Heap) *nameCache {
+func newNameCache(ctx context.Context, heap api.Heap) *nameCache {
 	return &nameCache{ctx: ctx, heap: heap, names: map[string][]string{}, fetched: map[string]time.Time{}}
 }
 
@@ -80,7 +81,7 @@ func (l *nameCache) get(token string, fetch Lister) []string {
 }
 
 // Lister fetches names for completion from the cluster. It may return some together with an error.
-type Lister func(ctx context.Context, h Heap) ([]string, error)
+type Lister func(ctx context.Context, h api.Heap) ([]string, error)
 
 // Completion is a request for the words that can stand for a placeholder.
 type Completion struct {
@@ -100,7 +101,7 @@ func Offer(fetch Lister) func(Completion) []string {
 
 // OfferFromDirectory is Offer for names that are in the cluster's directory.
 func OfferFromDirectory(names func(*message.Directory) []string) func(Completion) []string {
-	return Offer(func(ctx context.Context, h Heap) ([]string, error) {
+	return Offer(func(ctx context.Context, h api.Heap) ([]string, error) {
 		d, err := h.Directory(ctx)
 		if err != nil || d == nil {
 			return nil, err
@@ -113,7 +114,7 @@ func OfferFromDirectory(names func(*message.Directory) []string) func(Completion
 func spaced(name string) string { return name + " " }
 
 // ListAddresses lists the first allocations, and the names in the directory.
-func ListAddresses(ctx context.Context, h Heap) ([]string, error) {
+func ListAddresses(ctx context.Context, h api.Heap) ([]string, error) {
 	table, err := h.Table(ctx, 0, MaxCompletions)
 	names := format.Map(table, func(a message.Allocation) string { return a.Address.String() })
 	if d, err := h.Directory(ctx); err == nil && d != nil {

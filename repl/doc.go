@@ -31,10 +31,10 @@
 //     script get there through Shell.runLines (groups.go).
 //  2. parseNext (trace.go) calls parseOne (parse.go), which looks up the Verb named "m" and splits the rest of the line into
 //     arguments and options (arguments.go). That Verb is defined in memory/commands.go, and its field Run is malloc.
-//  3. Shell.execute (shell.go) checks the arguments against the Verb's forms, and starts the timeout. Through Shell.supervise
+//  3. Shell.execute (execute.go) checks the arguments against the Verb's forms, and starts the timeout. Through Shell.supervise
 //     and Call.run, it calls Verb.Run.
 //  4. malloc parses the size and calls MallocWith on Options.Heap, which is a *client.Heap. From here on, follow
-//     client/doc.go and client/alloc.go.
+//     internal/client/memory/doc.go.
 //  5. malloc returns a Result with the address, and Shell.Print writes it in the current output format.
 //
 // `kv put TABLE KEY JSON` takes the same path, with one more step. The Run of `kv` (tables/commands.go) is
@@ -55,9 +55,9 @@
 // manual, so these always agree. A command receives the Shell and a Call, and returns a Result. Features do not import each
 // other; one that needs another's command runs it by name, with Shell.Delegate or Shell.RunQuietly.
 //
-// The shell knows nothing of Raft or SQL. It reaches the cluster through the interface Heap, and each feature declares the
-// further methods that it needs. Between `begin` and `commit`, transaction.go wraps the Heap in a transaction. groups.go uses
-// package group to send consecutive lines of a script together.
+// The shell knows nothing of Raft or SQL. It reaches the cluster through the interface api.Heap. Between `begin` and `commit`,
+// transaction.go wraps its memory operations in a transaction. groups.go uses package group
+// to send consecutive lines of a script together.
 //
 // # Terms
 //

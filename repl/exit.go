@@ -6,7 +6,7 @@ import (
 	"io"
 	"sync/atomic"
 
-	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 )
@@ -19,26 +19,20 @@ type temporaryLauncher interface {
 	Temporary() bool
 }
 
-// nodeLister is the optional part of a heap that otherWriters needs.
-type nodeLister interface {
-	Nodes(ctx context.Context) ([]client.Node, error)
-}
-
 // otherWriters finds out whether other programs have changed data in a temporary cluster. A node that dies forgets that, so the
 // shell polls, and remembers the answer. A nil *otherWriters never finds any.
 type otherWriters struct {
-	cluster nodeLister
+	cluster api.Heap
 	seen    atomic.Bool
 }
 
 // newOtherWriters returns nil if the data of the cluster outlives the shell.
 func newOtherWriters(o Options) *otherWriters {
 	launcher, isLauncher := o.Control.(temporaryLauncher)
-	cluster, listsNodes := o.Heap.(nodeLister)
-	if !isLauncher || !listsNodes || !launcher.Temporary() {
+	if !isLauncher || !launcher.Temporary() {
 		return nil
 	}
-	return &otherWriters{cluster: cluster}
+	return &otherWriters{cluster: o.Heap}
 }
 
 // poll asks the nodes, and reports whether any has ever seen a change by another program.

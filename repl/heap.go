@@ -5,16 +5,14 @@ import (
 	"io"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/message"
 )
 
-// Heap is what the shell itself needs of a cluster. client.Heap implements it. Every method returns when its context ends, and
-// errors are *message.Error where a code is known.
-//
-// The first group of methods is here because the shell can substitute them: with those of a transaction, of a snapshot, or of a
-// batch of script lines. Every other method belongs in the Heap interface of the feature that calls it.
+// Heap is the part of api.Heap that is safe to call through a substitute. The shell replaces the first group of methods with those of
+// a transaction, of a snapshot, or of a batch of script lines. Commands call all other methods on Options.Heap.
 type Heap interface {
 	ReadAt(ctx context.Context, p []byte, a message.Addr) error
 	Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error)
@@ -58,7 +56,7 @@ type GraphWatcher func(ctx context.Context, view string, show func(dot string) e
 
 // Dialer creates another client of the cluster, which sends its requests to node first, or to any node for NoNode. Each client has
 // its own state for deduplicating retries. The caller calls close once.
-type Dialer func(ctx context.Context, node message.NodeID) (heap drill.Heap, close func(), err error)
+type Dialer func(ctx context.Context, node message.NodeID) (heap api.Heap, close func(), err error)
 
 // DrillSetup is what a drill needs from the program around the shell. Its zero value gives a drill without these parts.
 type DrillSetup struct {

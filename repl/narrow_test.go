@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/message"
 	"dmalloc/repl/internal/stub"
 )
@@ -61,7 +62,7 @@ func (f restoredCluster) TablePut(ctx context.Context, table, key string, value 
 }
 
 // printedAt returns the output of the last of some commands on a terminal of the given width. Width 0 is a pipe.
-func printedAt(t *testing.T, heap Heap, width int, lines ...string) string {
+func printedAt(t *testing.T, heap api.Heap, width int, lines ...string) string {
 	t.Helper()
 	var out, errs bytes.Buffer
 	o, err := Options{Heap: heap, Out: &out, Err: &errs}.WithDefaults()
@@ -139,7 +140,7 @@ func TestSnapshotsFit80Columns(t *testing.T) {
 func TestGenerationsAreExplained(t *testing.T) {
 	for _, output := range outputs {
 		for _, restored := range []bool{false, true} {
-			var heap Heap = stub.New()
+			var heap api.Heap = stub.New()
 			if restored {
 				heap = restoredCluster{stub.New(), 5, 3}
 			}

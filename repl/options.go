@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
-	"golang.org/x/sys/unix"
-
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/message"
 	"dmalloc/repl/internal/userfile"
 )
@@ -25,9 +25,9 @@ const (
 	ExitUsage  = 2 // the options were wrong: nothing ran
 )
 
-// Options configure a shell. Only Heap is required, and it must also implement the Heap of every registered feature.
+// Options configure a shell. Only Heap is required.
 type Options struct {
-	Heap    Heap
+	Heap    api.Heap
 	Control client.Launcher // nil: kill, revive, pause and resume answer unsupported
 	Grapher Grapher         // nil: graph answers unsupported
 	Watcher GraphWatcher    // nil: graph --follow answers unsupported
@@ -49,6 +49,7 @@ type Options struct {
 	// user runs `set timeout`.
 	AdaptTimeout func() time.Duration
 	StopOnError  bool   // exit after the first command that fails
+	Ungrouped    bool   // send each line of a script alone, and never together with the next ones
 	Yes          bool   // never ask for a confirmation
 	Color        string // auto, on or off; "" means auto: a terminal without NO_COLOR
 	Version      string // of this program, for sysdump

@@ -8,13 +8,12 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/text"
-	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/sys/syncmap"
 	"dmalloc/message"
 	"dmalloc/repl/group"
 	"dmalloc/repl/internal/format"
@@ -51,9 +50,9 @@ type Shell struct {
 
 	// Retry repeats the last change whose outcome is unknown, if the heap does not track that change itself. `again` calls it.
 	Retry        func(context.Context, *Shell) (Result, error)
-	FromSnapshot bool      // Heap reads from a snapshot
-	state        *sync.Map // of the features, by type; see StateOf
-	exiting      bool      // `exit` has run
+	FromSnapshot bool         // Heap reads from a snapshot
+	state        *syncmap.Map // of the features, by type; see StateOf
+	exiting      bool         // `exit` has run
 
 	otherRows int // of the screen, which the command that called RunNested needs for itself
 
@@ -101,8 +100,8 @@ func Run(ctx context.Context, o Options) int {
 	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
 	defer s.closeFeatures()
 	s.startUp(ctx, false)
-	if c, ok := o.Heap.(group.Cluster); ok {
-		s.groups = group.NewRunner(c)
+	if !o.Ungrouped {
+		s.groups = group.NewRunner(o.Heap)
 	}
 
 	s.lookAhead() // before any output, find out whether a command will write a file to standard output
@@ -150,7 +149,7 @@ func newShell(o Options, con *Console) *Shell {
 		stopOnError:      o.StopOnError,
 		Yes:              o.Yes,
 		history:          &history.History{},
-		state:            new(sync.Map),
+		state:            new(syncmap.Map),
 		replacements:     newReplacementWatch(),
 		inTransaction:    new(atomic.Bool),
 		held:             new(atomic.Pointer[message.CompanyID]),
@@ -204,71 +203,6 @@ func (s *Shell) exitStatus(ctx context.Context) int {
 	return ExitOK
 }
 
-// Call is a running command.
-type Call struct {
-	Command
-	Ctx      context.Context
-	sh       *Shell
-	Progress *Progress
-	OnNode   bool // the user has chosen the node, with `on`
-
-	// These let the timeout start again after the user has answered a question.
-	untimed   context.Context // Ctx without its deadline, which ends with the command or at Ctrl-C; nil if there is no timeout to restart
-	restarted context.Context // the context with the new deadline; nil unless restartTimeout has made one
-}
-
-// run calls the command's function. A panic in it is returned as its error.
-func (c *Call) run() (r Result, err error) {
-	err = CatchPanic(func() (err error) {
-		if err := c.sh.resolveNodes(c); err != nil {
-			return err
-		}
-		run := c.sh.runner(c) // Verb.Run, except while a company is held
-		r, err = run(c.sh, c)
-		return err
-	})
-	return r, err
-}
-
-// TransferContext returns the context for one part of a transfer of size bytes. A large transfer has no overall deadline, but a
-// part fails if it makes no progress for twice the command timeout.
-func (c *Call) TransferContext(size uint64) (context.Context, context.CancelFunc) {
-	if size <= ChunkSize {
-		return c.RequestContext()
-	}
-	return wait.WithIdleTimeout(c.Ctx, 2*c.sh.Timeout)
-}
-
-// RequestContext returns a context with the command timeout, for one request of a long command. The timeout does not expire while
-// the request's bytes are crossing a slow link.
-func (c *Call) RequestContext() (context.Context, context.CancelFunc) {
-	return wait.WithIdleTimeout(c.Ctx, c.sh.Timeout)
-}
-
-// restartTimeout gives the command its full timeout again, because the time that a user takes to answer must not count. Ctx keeps
-// its values.
-func (c *Call) restartTimeout() {
-	if c.untimed == nil {
-		return
-	}
-	if _, limited := c.Ctx.Deadline(); !limited {
-		return
-	}
-
-	// Drop the old deadline, but still follow the cancellation of the command.
-	detached, cancel := context.WithCancelCause(context.WithoutCancel(c.Ctx))
-	timed, stop := context.WithTimeout(detached, c.sh.Timeout)
-	context.AfterFunc(c.untimed, func() {
-		cancel(context.Cause(c.untimed))
-		stop()
-	})
-	c.Ctx = timed
-	c.restarted = timed
-}
-
-// errCanceled is the cause of a context that Ctrl-C ended.
-var errCanceled = errors.New("canceled")
-
 // runLine runs the commands of a line, one after another. A panic outside of a command's own function, as in parsing or
 // printing, fails the rest of the line.
 func (s *Shell) runLine(ctx context.Context, line string) {
@@ -321,7 +255,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 			remembered = true
 		}
 		if err != nil {
-			s.failToParse(c, rest, err, s.Options.now().Sub(start))
+			s.failToParse(c, rest, err, s.since(start))
 			continue
 		}
 		s.runCommand(ctx, c, start)
@@ -380,295 +314,4 @@ func (s *Shell) warnSwallowedCommand(c Command) {
 			return
 		}
 	}
-}
-
-// errUnfinished is the failure of a command that a panic has cut short.
-var errUnfinished = errors.New("the command did not finish")
-
-// runCommand runs one command, and leaves the reference that it should set either set or unset (REPL9).
-func (s *Shell) runCommand(ctx context.Context, cmd Command, start time.Time) {
-	settle := s.claimReference(cmd)
-	failure := errUnfinished
-	defer func() {
-		settle(failure)
-		if failure != nil {
-			s.reportFailed(&cmd)
-		}
-	}()
-
-	failure = s.execute(ctx, cmd, start)
-}
-
-// execute runs one command and prints its result or error (REPL1, REPL2). It returns the error that it has reported.
-func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) error {
-	if err := cmd.check(); err != nil {
-		s.fail(cmd.Verb.Name, explainCarriageReturns(cmd.rawArgs, err), s.Options.now().Sub(start))
-		return err
-	}
-
-	// Both Ctrl-C and quitting the pager cancel the command. The pager gets the parent context, so that Ctrl-C does not end it.
-	ctx, cancel := context.WithCancelCause(parent)
-	defer cancel(nil)
-	restoreInterrupts := s.interrupts.during(cancel)
-	defer restoreInterrupts()
-	resumeLeaderWatch := s.pauseLeaderWatch()
-	defer resumeLeaderWatch()
-	endPaging := s.paged(parent, cancel)
-	defer endPaging()
-
-	if err := s.confirmArguments(cmd); err != nil { // before the timeout starts, because the user may take a while
-		s.fail(cmd.Verb.Name, err, s.Options.now().Sub(start))
-		return err
-	}
-
-	unguard, err := s.guardCommand(ctx, cmd, cancel)
-	if err != nil {
-		s.fail(cmd.Verb.Name, err, s.Options.now().Sub(start))
-		return err
-	}
-	defer unguard()
-
-	// The time that it takes to start a trace does not count as the command's.
-	beforeTrace := s.Options.now()
-	finishTrace := s.startTrace(ctx, &cmd)
-	start = start.Add(s.Options.now().Sub(beforeTrace))
-
-	call := &Call{Command: cmd, untimed: ctx, sh: s}
-	ctx, done := s.withTimeout(ctx, cmd.Verb)
-	defer done()
-	inDoubtBefore := s.Heap.InDoubt() // to tell afterwards whether this command has left an unknown outcome
-	// The fence makes a request fail if a name that the command has looked up is freed, or the heap restored, before it is used.
-	fenced := client.WithRestoreFence(ctx)
-	var endHoldPatience func()
-	call.Ctx, endHoldPatience = s.withHoldPatience(fenced)
-	r, err := s.supervise(call)
-	endHoldPatience()
-	if call.restarted != nil { // a question has restarted the timeout
-		ctx = call.restarted
-	}
-	took := s.Options.now().Sub(start)
-	if err != nil {
-		err = s.Explain(ctx, err)
-		err = blameGuard(ctx, err)
-		err = s.blameHold(parent, err)
-		err = s.suggestAgain(cmd.Verb, inDoubtBefore, err)
-	}
-
-	traceFields := finishTrace(r, err != nil)
-	r.Fields = append(r.Fields, traceFields...)
-	if err != nil {
-		s.fail(cmd.Verb.Name, err, took, traceFields...)
-	} else {
-		err = s.report(cmd.Verb.Name, r, took)
-	}
-	s.printHoldNotes(err)
-
-	// Clean up. A field that is too large for memory has a temporary file.
-	for _, f := range r.Fields {
-		if sp, ok := f.Value.(*format.Spool); ok {
-			sp.Close()
-		}
-	}
-	s.printTiming(took)
-	s.Console.Flush()
-	for _, f := range features {
-		if f.After != nil {
-			f.After(s, call)
-		}
-	}
-	return err
-}
-
-// report prints a result. It returns an error, which it has also reported, if printing fails or the result includes a failure.
-func (s *Shell) report(cmd string, r Result, took time.Duration) error {
-	if err := s.Print(cmd, s.markPending(r), took); err != nil { // in a transaction, markPending adds "(when committed)"
-		s.fail(cmd, err, took)
-		return err
-	}
-	if r.Failure == nil {
-		return nil
-	}
-
-	s.noteFailure(cmd)
-	if s.Output != "json" {
-		s.Console.Flush()
-		s.Console.Say(format.Red, "error: "+s.withLine(r.Failure))
-	}
-	return r.Failure
-}
-
-// confirmArguments stops a command that a script may not run, and asks about arguments that are probably mistakes.
-func (s *Shell) confirmArguments(cmd Command) error {
-	if err := s.refuseBarredChange(cmd); err != nil {
-		return err
-	}
-	if err := s.refuseUnsavedChange(cmd); err != nil {
-		return err
-	}
-	if err := s.confirmOverwrite(cmd); err != nil {
-		return err
-	}
-	return s.confirmLastAddress(cmd)
-}
-
-// withTimeout applies the timeout to a whole command or, if it is long, to each of its steps (REPL8).
-func (s *Shell) withTimeout(ctx context.Context, v *Verb) (context.Context, context.CancelFunc) {
-	if s.Options.AdaptTimeout != nil {
-		s.Timeout = s.Options.AdaptTimeout()
-	}
-	if v.Long {
-		return wait.WithStepTimeout(ctx, s.Timeout), func() {}
-	}
-	return context.WithTimeout(ctx, s.Timeout)
-}
-
-// supervise runs a command, and meanwhile shows its progress and the client's notices of why it waits. It then records the command's
-// receipts for `receipt`.
-func (s *Shell) supervise(c *Call) (Result, error) {
-	c.Progress = newProgress(s.Console, c.Verb, s.interrupts != nil)
-	defer c.Progress.stop()
-	s.Heap.SetNotice(func(text string) { s.Console.Say(format.Gray, "note: "+text) })
-	defer s.Heap.SetNotice(nil)
-
-	ctx, leaves := s.withReceipts(c.Ctx)
-	c.Ctx = ctx
-	r, err := c.run()
-	s.recordChange(c, leaves(), r, err)
-	return r, err
-}
-
-// Explain converts err to the error that the user sees, with its code. Cancellation by Ctrl-C takes precedence.
-func (s *Shell) Explain(ctx context.Context, err error) error {
-	var e *message.Error
-	switch {
-	case errors.Is(context.Cause(ctx), errCanceled) && message.CodeOf(err) != message.Canceled:
-		return message.Errorf(message.Canceled, "canceled")
-	case errors.As(err, &e) && e.Code != message.Done: // it has an error code; its text may say what became of a canceled request
-		return &message.Error{Code: e.Code, Text: err.Error()}
-	case errors.Is(err, context.DeadlineExceeded):
-		return message.Errorf(message.Timeout, "no response within %v; the outcome is unknown (use `set timeout` to wait longer)", s.Timeout)
-	case errors.Is(err, context.Canceled):
-		return message.Errorf(message.Canceled, "canceled")
-	}
-	return err
-}
-
-// fail reports a command that failed. In JSON, fields follow the error.
-func (s *Shell) fail(cmd string, err error, took time.Duration, fields ...Field) {
-	s.noteFailure(cmd)
-	s.recordFailure(cmd, err)
-	e, ok := err.(*message.Error)
-	if !ok {
-		e = &message.Error{Code: message.CodeOf(err), Text: err.Error()}
-	}
-
-	if s.Output == "json" {
-		if err := WriteJSON(s.Console, cmd, Result{Failure: e, Fields: fields, line: s.line}, took); err != nil {
-			return
-		}
-		s.Console.Flush()
-		return
-	}
-
-	s.Console.Flush()
-	switch e.Code {
-	case message.AlreadyFree, message.AlreadyAlive, message.AlreadyDead:
-		s.Console.Say(format.Yellow, "warning: "+s.withLine(e))
-	case message.Canceled:
-		s.Console.Say(format.Yellow, e.Error())
-	default:
-		s.Console.Say(format.Red, "error: "+s.withLine(e))
-	}
-}
-
-// withLine returns the text of an error. In a script, its first line ends with the number of the line that failed.
-func (s *Shell) withLine(err error) string {
-	text := err.Error()
-	if s.line == 0 {
-		return text
-	}
-	first, _, _ := strings.Cut(text, "\n")
-	return fmt.Sprintf("%s (line %d)%s", first, s.line, text[len(first):])
-}
-
-// Print writes a result in the current output format.
-func (s *Shell) Print(cmd string, r Result, took time.Duration) error {
-	switch s.Output {
-	case "json":
-		r.line = s.line
-		return WriteJSON(s.Console, cmd, r, took)
-	case "csv":
-		if !r.Printed {
-			if err := writeCSV(s.Console, r); err != nil {
-				return err
-			}
-		}
-	default:
-		legend := r.termLegend() // before printTable, which formats the cells in place
-		if err := s.printTable(r); err != nil {
-			return err
-		}
-		if legend != "" {
-			s.Console.Say("", legend)
-		}
-	}
-	if r.Note != "" {
-		s.Console.Say("", r.Note)
-	}
-	return nil
-}
-
-func (s *Shell) printTable(r Result) error {
-	switch {
-	case r.Printed:
-		return nil
-	case r.Text != "":
-		_, err := io.WriteString(s.Console, r.shownText())
-		return err
-	case len(r.Rows) > 0:
-		return s.writeResult(r)
-	case r.Empty != "":
-		s.Console.Say("", r.Empty)
-	}
-	return nil
-}
-
-// Paint colors a header, for which column is empty, or a cell that shows a state.
-func (s *Shell) Paint(column, cell string) string {
-	if !s.Console.Colors() {
-		return cell
-	}
-	colour := cellColor(column, cell)
-	if colour == "" {
-		return cell
-	}
-	return colour + cell + format.Reset
-}
-
-// cellColor returns the color for Paint, or "" if the cell has none.
-func cellColor(column, cell string) string {
-	switch column {
-	case "":
-		return format.Bold
-	case "state":
-		switch cell {
-		case "alive", "allocated":
-			return format.Green
-		case "dead":
-			return format.Red
-		}
-		return format.Yellow
-	case "detector":
-		switch cell {
-		case "dead":
-			return format.Red
-		case "suspect":
-			return format.Yellow
-		}
-	case "leader":
-		if cell == "none" {
-			return format.Red
-		}
-	}
-	return ""
 }

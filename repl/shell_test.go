@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 	"dmalloc/repl/internal/stub"
@@ -21,7 +22,7 @@ import (
 
 // backend is a stub, or a type that embeds one.
 type backend interface {
-	Heap
+	api.Heap
 	client.Launcher
 }
 
@@ -29,6 +30,7 @@ type backend interface {
 func runOn(t *testing.T, f backend, o Options) (status int, out, err string) {
 	t.Helper()
 	var a, b bytes.Buffer
+	o.Ungrouped = true // the stub has no batches
 	o.Heap, o.Control, o.Grapher, o.Out, o.Err = f, f, stub.Draw, &a, &b
 	if o.In == nil {
 		o.In = strings.NewReader("")

@@ -65,13 +65,12 @@ func (s *Shell) LastTrace() *atomic.Pointer[trace.Trace] {
 // startTrace starts to record a command if it is to be traced. The caller must call finish, which prints the trace. In JSON, it
 // instead returns the fields for the command's result.
 func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Result, failed bool) []Field) {
-	cluster, ok := s.Options.Heap.(tracer.Cluster)
-	if !ok || !s.shouldTrace(cmd) {
+	if !s.shouldTrace(cmd) {
 		return func(Result, bool) []Field { return nil }
 	}
 
 	resumeLoad := s.PauseLoad(ctx) // a trace cannot always tell other requests from the effects of its command
-	t := tracer.Start(ctx, cluster, s.traceDialer())
+	t := tracer.Start(ctx, s.Options.Heap, s.traceDialer())
 	heap := s.Heap // `begin` and `commit` replace it
 	heap.SetTrace(t.Observe)
 	s.inTrace = true
@@ -225,8 +224,6 @@ func (s *Shell) traceDialer() tracer.Dialer {
 		return nil
 	}
 	return func(ctx context.Context, n message.NodeID) (tracer.Asker, func(), error) {
-		heap, done, err := s.Options.Dialer(ctx, n)
-		asker, _ := heap.(tracer.Asker)
-		return asker, done, err
+		return s.Options.Dialer(ctx, n)
 	}
 }

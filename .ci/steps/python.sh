@@ -1,3 +1,3 @@
 # Checks the style and the types of the Python client, and lints the other Python programs.
 client/python/check.sh --lint
-pyflakes3 .ci docs dotgen/testdata internal/e2e/testdata/{programs,scenarios} internal/lab/bench/keep
+pyflakes3 .ci docs dotgen/testdata internal/e2e/testdata/{programs,scenarios} cmd/dmalloc-bench/internal/keep

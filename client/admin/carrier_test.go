@@ -13,7 +13,7 @@ import (
 // fakeNodes maps each running node to its request handler. A handler that returns nil sends no reply.
 type fakeNodes = map[message.NodeID]func(m *message.Message) *message.Message
 
-// fakeCarrier is a client.Carrier that delivers requests to fakeNodes. Other nodes refuse the connection.
+// fakeCarrier is a rpc.Carrier that delivers requests to fakeNodes. Other nodes refuse the connection.
 type fakeCarrier struct {
 	mu    sync.Mutex
 	nodes fakeNodes
@@ -64,10 +64,7 @@ func open(t *testing.T, nodes fakeNodes) (*client.Heap, *fakeCarrier) {
 func openWith(t *testing.T, nodes fakeNodes, cfg client.Config) (*client.Heap, *fakeCarrier) {
 	c := &fakeCarrier{nodes: nodes, heard: map[message.NodeID]time.Time{}}
 	cfg.Carrier, cfg.Directory, cfg.Attempt = c, threeNodes(), 20*time.Millisecond
-	h, err := client.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := client.New(cfg)
 	return h, c
 }
 

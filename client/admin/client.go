@@ -5,48 +5,34 @@ import (
 	"time"
 
 	"dmalloc/client/control"
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/client/registers"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/runs"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
 
 // AdminClient inspects and administers a cluster. client.Heap embeds it, so programs call its methods on a Heap. It has no
 // state of its own and is safe for concurrent use.
-type AdminClient struct{ backend Backend }
-
-// New returns an AdminClient that sends its requests through b.
-func New(b Backend) AdminClient { return AdminClient{b} }
-
-// Backend is what an AdminClient needs from the core of the client.
-type Backend interface {
-	idempotency.Caller
-
-	// Launcher returns the queries that the launcher answers.
-	Launcher() Launcher
-	// Leaders returns the cache that routes requests to leaders.
-	Leaders() *rpc.LeaderCache
-	// LastHeard returns the time of a node's last sign of life.
-	LastHeard(n message.NodeID) time.Time
-	// Notify shows the user a line about a call that is in progress.
-	Notify(text string)
-
-	// ConnectedNode returns the node that the user connected to, whether or not it is up, or message.NoNode.
-	ConnectedNode() message.NodeID
-	// FirstNode is ConnectedNode, but node 0 instead of message.NoNode.
-	FirstNode() message.NodeID
-	// InNode reports whether this client runs inside the process of ConnectedNode.
-	InNode() bool
-	// ChooseHome makes Home return the first node that is alive, counting from ConnectedNode.
-	ChooseHome(alive func(message.NodeID) bool)
-
-	// ReportRuns has the home node report the small blocks that it has allocated locally, so that listings include them.
-	ReportRuns(ctx context.Context)
-	// KnownLiars returns the replicas of signed registers against which there is evidence.
-	KnownLiars(ctx context.Context) []health.Liar
-	// TakeReadCounts returns and resets the numbers of register reads that took one round and two rounds.
-	TakeReadCounts() (oneRound, twoRounds uint64)
+type AdminClient struct {
+	rpc *rpc.Client
+	*sources
 }
+
+// sources are those of an AdminClient's reports, besides the nodes.
+type sources struct {
+	launcher  Launcher
+	registers registers.RegisterClient
+	runs      *runs.Client
+}
+
+// New returns an AdminClient that sends its requests through cl.
+func New(cl *rpc.Client, l Launcher, rc registers.RegisterClient, r *runs.Client) AdminClient {
+	return AdminClient{cl, &sources{launcher: l, registers: rc, runs: r}}
+}
+
+// Derive returns an AdminClient like ac that sends its requests through cl.
+func Derive(ac AdminClient, cl *rpc.Client) AdminClient { return AdminClient{cl, ac.sources} }
 
 // Launcher holds the read-only queries to the launcher; see the methods of [control.Client] with the same names. Each is nil
 // if the cluster has no launcher.
@@ -54,4 +40,20 @@ type Launcher struct {
 	States    func(ctx context.Context) ([]control.Node, error)
 	Faults    func(ctx context.Context) ([]health.Fault, error)
 	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]message.LauncherEvent, error)
+}
+
+// Advice returns advice about the known problems of some nodes, or "" if none is known. It ignores errors of the launcher.
+func (l Launcher) Advice(ctx context.Context, nodes []message.NodeID) string {
+	var faults []health.Fault
+	if l.Faults != nil {
+		faults, _ = l.Faults(ctx)
+	}
+	states := map[message.NodeID]string{}
+	if l.States != nil {
+		processes, _ := l.States(ctx)
+		for _, p := range processes {
+			states[p.ID] = p.State
+		}
+	}
+	return health.Advice(nodes, states, faults)
 }

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -55,7 +55,7 @@ func (ac AdminClient) startCollector(ctx context.Context, wake func()) *collecto
 		occupancy:     map[message.CompanyID]picture.Space{},
 	}
 
-	if ac.backend.Launcher().Chronicle != nil {
+	if ac.launcher.Chronicle != nil {
 		col.tasks.Go(func() { col.pollChronicle(ctx) })
 	}
 	col.needElections <- struct{}{} // fetch the initial history
@@ -74,7 +74,7 @@ func (col *collector) close() {
 func (col *collector) pollChronicle(ctx context.Context) {
 	last := uint64(0) // the number of the last event received
 	for ctx.Err() == nil {
-		news, err := col.admin.backend.Launcher().Chronicle(ctx, last, chroniclePollTimeout)
+		news, err := col.admin.launcher.Chronicle(ctx, last, chroniclePollTimeout)
 		if err != nil {
 			wait.Sleep(ctx, chronicleRetryDelay)
 			continue
@@ -147,15 +147,15 @@ func (col *collector) annotate(s *picture.State) {
 // collectOnce is the collector for a single picture. It starts to fetch the events in the background. The function that it
 // returns waits for them, and adds them and the occupancy to a picture.
 func (ac AdminClient) collectOnce(parent context.Context) (annotate func(*picture.State)) {
-	ctx, cancel := rpc.WithTimeout(parent, ac.backend, rpc.StatusTimeout)
+	ctx, cancel := ac.rpc.WithTimeout(parent, rpc.StatusTimeout)
 	var (
 		chronicle []message.LauncherEvent
 		elections []message.Tenure
 		wg        sync.WaitGroup
 	)
-	if ac.backend.Launcher().Chronicle != nil {
+	if ac.launcher.Chronicle != nil {
 		// The zeros ask for all events, without waiting. On failure, the elections are still shown.
-		wg.Go(func() { chronicle, _ = ac.backend.Launcher().Chronicle(ctx, 0, 0) })
+		wg.Go(func() { chronicle, _ = ac.launcher.Chronicle(ctx, 0, 0) })
 	}
 	wg.Go(func() { elections, _ = ac.Elections(ctx) })
 
@@ -164,7 +164,7 @@ func (ac AdminClient) collectOnce(parent context.Context) (annotate func(*pictur
 		cancel()
 
 		leaders, _ := nextBatch(leadersIn(s), 0) // a single picture gets the occupancy of only the first batch of companies
-		ctx, cancel := rpc.WithTimeout(parent, ac.backend, occupancyOnceTimeout)
+		ctx, cancel := ac.rpc.WithTimeout(parent, occupancyOnceTimeout)
 		setOccupancy(s, ac.queryOccupancy(ctx, leaders))
 		cancel()
 

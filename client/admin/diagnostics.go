@@ -10,8 +10,9 @@ import (
 	"sort"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/client/registers"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -24,27 +25,27 @@ import (
 // timeout. The last node gets no probe, because there is no other to save the time for.
 func (ac AdminClient) callHome(ctx context.Context, m *message.Message, timeout time.Duration) (*message.Message, error) {
 	if n, ok := rpc.FixedNode(ctx); ok { // the caller has chosen a node with OnNode
-		return rpc.AskNode(ctx, ac.backend, n, m)
+		return ac.rpc.AskNode(ctx, n, m)
 	}
 
-	d := ac.backend.Directory()
+	d := ac.rpc.Directory()
 	var lastErr error
-	nodes := d.From(ac.backend.FirstNode()) // all nodes in ring order, the user's first
+	nodes := d.From(ac.rpc.FirstNode()) // all nodes in ring order, the user's first
 	for i := range nodes {
 		n := nodes[i].ID
 		hasFallback := i+1 < len(nodes)
-		if hasFallback && time.Since(ac.backend.LastHeard(n)) > time.Second {
-			probe, err := ac.backend.Call(ctx, n, message.New(message.TEST), rpc.StatusWait)
+		if hasFallback && time.Since(ac.rpc.LastHeard(n)) > time.Second {
+			probe, err := ac.rpc.Call(ctx, n, message.New(message.TEST), rpc.StatusWait)
 			if err != nil || probe.Status != message.Done {
 				lastErr = err
 				continue
 			}
 		}
 
-		reply, err := ac.backend.Call(ctx, n, m, timeout)
+		reply, err := ac.rpc.Call(ctx, n, m, timeout)
 		if err == nil {
 			if i > 0 {
-				ac.backend.Notify(fmt.Sprintf("node %s is unreachable; showing the result from node %s", ac.backend.ConnectedNode(), n))
+				ac.rpc.Notify(fmt.Sprintf("node %s is unreachable; showing the result from node %s", ac.rpc.Config.Home, n))
 			}
 			return reply, reply.Err()
 		}
@@ -56,7 +57,7 @@ func (ac AdminClient) callHome(ctx context.Context, m *message.Message, timeout 
 
 	if errors.Is(lastErr, context.DeadlineExceeded) {
 		return nil, message.Errorf(message.Timeout,
-			"node %s did not respond in time; request less data, or allow more time with `set timeout`", ac.backend.ConnectedNode())
+			"node %s did not respond in time; request less data, or allow more time with `set timeout`", ac.rpc.Config.Home)
 	}
 	return nil, message.Errorf(message.Unavailable, "no node is reachable: %v", lastErr)
 }
@@ -93,7 +94,7 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 	// Warn the caller about companies without a leader, because the node's copies of them may be out of date. m.Target is the
 	// node that ran the query.
 	if l := listing.From(ctx); l != nil { // the caller collects warnings about incomplete results
-		for _, r := range rpc.NodeStatus(ctx, ac.backend, m.Target).Replicas {
+		for _, r := range ac.rpc.NodeStatus(ctx, m.Target).Replicas {
 			if r.Leader == nil {
 				l.MarkStale(r.Company)
 			}
@@ -114,16 +115,16 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 
 	// Only the client knows how many rounds its register reads took. Report those counts to a node first, so that the result has
 	// them.
-	oneRound, twoRounds := ac.backend.TakeReadCounts()
+	oneRound, twoRounds := registers.TakeReadCounts(ac.registers)
 	if oneRound+twoRounds > 0 {
 		m := message.New(message.STATS)
 		m.SetReadCounts(oneRound, twoRounds)
-		nodes := ac.backend.Directory().From(ac.backend.FirstNode())
-		_, _ = ac.backend.Call(ctx, nodes[0].ID, m, rpc.StatusWait) // on failure, only these counts are lost
+		nodes := ac.rpc.Directory().From(ac.rpc.FirstNode())
+		_, _ = ac.rpc.Call(ctx, nodes[0].ID, m, rpc.StatusWait) // on failure, only these counts are lost
 	}
 
 	var all []message.NodeStats
-	rpc.Broadcast(ctx, ac.backend, message.STATS, func(_ message.NodeID, reply *message.Message) {
+	ac.rpc.Broadcast(ctx, message.STATS, func(_ message.NodeID, reply *message.Message) {
 		var s message.NodeStats
 		if json.Unmarshal(reply.Data, &s) == nil {
 			all = append(all, s)
@@ -133,7 +134,7 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 	// Tell the caller which nodes are missing from the result, unless it has asked for only one node (OnNode). If ctx collects no
 	// such warnings, listing.From returns nil, and OmitNode does nothing.
 	_, fixed := rpc.FixedNode(ctx)
-	for _, n := range ac.backend.Directory().Present() {
+	for _, n := range ac.rpc.Directory().Present() {
 		answered := slices.ContainsFunc(all, func(s message.NodeStats) bool { return s.Node == n.ID })
 		if !fixed && !answered {
 			listing.From(ctx).OmitNode(n.ID)

@@ -3,12 +3,9 @@ package admin
 import (
 	"context"
 
-	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
-
-func (ac AdminClient) Leaders() *rpc.LeaderCache { return ac.backend.Leaders() }
 
 func (ac AdminClient) NewRenderer(what string) (*renderer, error) {
 	return ac.newRenderer(what, mapTimeout)

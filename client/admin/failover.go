@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
@@ -41,11 +41,11 @@ const leaderPollInterval = 10 * time.Millisecond
 //
 // If this client runs inside the node that goes down, it cannot observe the outcome, and the result is empty.
 func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (Failover, error) {
-	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(ac.backend, "a failover")); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(ac.rpc, "a failover")); err != nil {
 		return Failover{}, err
 	}
 	f := Failover{TookOver: []Successor{}, WithoutLeader: []message.CompanyID{}}
-	if ac.backend.InNode() && node == ac.backend.ConnectedNode() {
+	if ac.rpc.Config.InNode && node == ac.rpc.Config.Home {
 		return f, down(ctx)
 	}
 
@@ -55,8 +55,8 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 	}
 
 	var faults []health.Fault
-	if ac.backend.Launcher().Faults != nil {
-		faults, _ = ac.backend.Launcher().Faults(ctx) // on failure, assume that there are none
+	if ac.launcher.Faults != nil {
+		faults, _ = ac.launcher.Faults(ctx) // on failure, assume that there are none
 	}
 	candidatesOf := ac.candidates(ctx, node, faults)
 
@@ -74,7 +74,7 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 		wg sync.WaitGroup
 		mu sync.Mutex // guards f
 	)
-	for _, c := range ac.backend.Directory().Companies {
+	for _, c := range ac.rpc.Directory().Companies {
 		owners := candidatesOf(c)
 		term, wasLeader := led[c.ID]
 		if len(owners) > 0 && !wasLeader {
@@ -117,7 +117,7 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 // ledTerms uses the leaders that this client has cached from earlier replies.
 func (ac AdminClient) ledTerms(ctx context.Context, node message.NodeID) map[message.CompanyID]uint64 {
 	led := map[message.CompanyID]uint64{}
-	s := rpc.NodeStatus(ctx, ac.backend, node)
+	s := ac.rpc.NodeStatus(ctx, node)
 	for _, r := range s.Replicas {
 		if r.Leader != nil && *r.Leader == node {
 			led[r.Company] = r.Term
@@ -127,8 +127,8 @@ func (ac AdminClient) ledTerms(ctx context.Context, node message.NodeID) map[mes
 		return led
 	}
 
-	for _, c := range ac.backend.Directory().Companies {
-		if l, known := ac.backend.Leaders().Get(c.ID); known && l.Node == node {
+	for _, c := range ac.rpc.Directory().Companies {
+		if l, known := ac.rpc.Leaders.Get(c.ID); known && l.Node == node {
 			led[c.ID] = l.Term
 		}
 	}
@@ -141,8 +141,8 @@ func (ac AdminClient) candidates(
 	ctx context.Context, down message.NodeID, faults []health.Fault,
 ) func(message.Company) []message.NodeID {
 	dead := map[message.NodeID]bool{down: true}
-	if ac.backend.Launcher().States != nil {
-		processes, _ := ac.backend.Launcher().States(ctx) // the launcher does not list nodes that joined by themselves
+	if ac.launcher.States != nil {
+		processes, _ := ac.launcher.States(ctx) // the launcher does not list nodes that joined by themselves
 		for _, p := range processes {
 			stopped := p.State == "dead" || p.State == "paused"
 			dead[p.ID] = dead[p.ID] || stopped
@@ -151,8 +151,8 @@ func (ac AdminClient) candidates(
 
 	// As a side effect, replace the client's home node (the one that the user connected to) with a live one if it is among the
 	// dead.
-	ac.backend.ChooseHome(func(n message.NodeID) bool { return !dead[n] })
-	cut := health.CutBy(faults, len(ac.backend.Directory().Nodes)) // the links that the faults have cut
+	ac.rpc.ChooseHome(func(n message.NodeID) bool { return !dead[n] })
+	cut := health.CutBy(faults, len(ac.rpc.Directory().Nodes)) // the links that the faults have cut
 
 	return func(c message.Company) []message.NodeID {
 		var alive []message.NodeID
@@ -193,10 +193,10 @@ func (ac AdminClient) awaitSuccessor(
 			for ctx.Err() == nil {
 				m := message.New(message.WHOISLEADER)
 				m.Company = c
-				reply, err := ac.backend.Call(ctx, n, m, rpc.StatusWait)
+				reply, err := ac.rpc.Call(ctx, n, m, rpc.StatusWait)
 				answered[i] = answered[i] || err == nil
 				if err == nil && claimsLeadership(reply, n, minTerm) {
-					ac.backend.Leaders().Learn(c, n, reply.Term)
+					ac.rpc.Leaders.Learn(c, n, reply.Term)
 					gapMS := int64(reply.Value) // the time for which the company had no leader
 					found <- Successor{Company: c, Node: n, GapMS: gapMS, term: reply.Term}
 					cancel()

@@ -94,7 +94,7 @@ func TestFailover(t *testing.T) {
 func TestFailoverOfUnresponsiveNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := open(t, fakeNodes{0: silent, 1: electedNode(1, 2, 0), 2: electedNode(2, 3, 0)})
-		h.Leaders().Learn(1, 0, 2)
+		h.RPC.Leaders.Learn(1, 0, 2)
 		f, err := h.Failover(t.Context(), 0, func(context.Context) error { return nil })
 		if want := (client.Failover{TookOver: []client.Successor{admin.NewSuccessor(1, 2, 431, 3)}, WithoutLeader: []message.CompanyID{}}); err != nil || !reflect.DeepEqual(f, want) {
 			t.Errorf("%+v, %v; want %+v", f, err, want)
@@ -115,11 +115,11 @@ func TestLeadWaitsForTheNewTerm(t *testing.T) {
 		}
 		return a
 	}})
-	h.Leaders().Learn(1, 1, 3)
+	h.RPC.Leaders.Learn(1, 1, 3)
 	if err := h.Lead(t.Context(), 1, 0); err != nil {
 		t.Fatal(err)
 	}
-	if l, _ := h.Leaders().Get(1); l.Node != 0 || l.Term != 4 {
+	if l, _ := h.RPC.Leaders.Get(1); l.Node != 0 || l.Term != 4 {
 		t.Errorf("node %s leads in term %d", l.Node, l.Term)
 	}
 }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"dmalloc/client/internal/scope"
 	"dmalloc/dotgen"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
@@ -114,7 +114,7 @@ func (r *renderer) render(ctx context.Context, s picture.State) (string, error) 
 	}
 
 	heap := dotgen.Heap{State: s, Maps: r.maps.refresh(ctx, s)} // refresh rereads the maps of the companies that have changed
-	for _, n := range r.admin.backend.Directory().Names {
+	for _, n := range r.admin.rpc.Directory().Names {
 		if n.Tag == 0 { // a name from data format 5, which only the directory stores; the companies' maps have the others
 			heap.Names = append(heap.Names, n)
 		}

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
 	"dmalloc/dotgen"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/heapmap"
@@ -45,7 +44,7 @@ type mapReader struct {
 	nextRead   map[message.NodeID]time.Time // when each node may be read again
 	round      uint64                       // counts the calls of refresh
 	lastChange uint64                       // the last round in which any company's map changed
-	reporting  bool                         // a call of Backend.ReportRuns is in progress
+	reporting  bool                         // a call of runs.Client.Report is in progress
 }
 
 // mapVersion identifies the state of a company on one node, by whether that node leads and by the last log index applied.
@@ -122,7 +121,7 @@ func (r *mapReader) startReport(ctx context.Context) <-chan struct{} {
 	r.reporting = true
 	r.tasks.Go(func() {
 		defer close(done)
-		r.admin.backend.ReportRuns(ctx)
+		r.admin.runs.Report(ctx)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.reporting = false
@@ -235,12 +234,12 @@ func (r *mapReader) readNode(ctx context.Context, n message.NodeID, versions []m
 
 // readMap returns one replica's map of a company.
 func (ac AdminClient) readMap(ctx context.Context, id message.CompanyID, n message.NodeID) (*heapmap.Map, error) {
-	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, mapTimeout)
+	ctx, cancel := ac.rpc.WithTimeout(ctx, mapTimeout)
 	defer cancel()
 	q := message.New(message.SPACE) // with SpaceRanges, the reply is the map
 	q.Company = id
 	q.Value = message.SpaceRanges
-	a, err := rpc.AskNode(ctx, ac.backend, n, q)
+	a, err := ac.rpc.AskNode(ctx, n, q)
 	if err != nil {
 		return nil, err
 	}

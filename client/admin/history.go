@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"dmalloc/client/control"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
 	"dmalloc/election"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -18,10 +18,10 @@ import (
 // Chronicle returns the launcher's log of events on nodes and links; see [control.Client.Chronicle]. The error is
 // Unsupported if the cluster has no launcher.
 func (ac AdminClient) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.LauncherEvent, error) {
-	if ac.backend.Launcher().Chronicle == nil {
+	if ac.launcher.Chronicle == nil {
 		return nil, control.NoLauncher(message.New(message.CHRONICLE))
 	}
-	return ac.backend.Launcher().Chronicle(ctx, after, wait)
+	return ac.launcher.Chronicle(ctx, after, wait)
 }
 
 // Elections returns the leadership history of all companies, merged from the nodes that answer.
@@ -30,7 +30,7 @@ func (ac AdminClient) Elections(ctx context.Context) ([]message.Tenure, error) {
 		return nil, err
 	}
 	var all [][]message.Tenure
-	rpc.Broadcast(ctx, ac.backend, message.ELECTIONS, func(_ message.NodeID, a *message.Message) {
+	ac.rpc.Broadcast(ctx, message.ELECTIONS, func(_ message.NodeID, a *message.Message) {
 		var t []message.Tenure
 		if json.Unmarshal(a.Data, &t) == nil {
 			all = append(all, t)
@@ -48,13 +48,13 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 
 	var records []election.Record
 	var silent []message.NodeID // starts with all nodes; each one that answers is removed
-	for _, n := range ac.backend.Directory().Present() {
+	for _, n := range ac.rpc.Directory().Present() {
 		silent = append(silent, n.ID)
 	}
 
 	m := message.New(message.ELECTIONS)
 	m.Value = election.AskRecord // asks for the full record, and not only for the tenures
-	rpc.BroadcastMessage(ctx, ac.backend, m, func(n message.NodeID, reply *message.Message) {
+	ac.rpc.BroadcastMessage(ctx, m, func(n message.NodeID, reply *message.Message) {
 		silent = slices.DeleteFunc(silent, func(x message.NodeID) bool { return x == n })
 		var r election.Record
 		if json.Unmarshal(reply.Data, &r) == nil {
@@ -66,12 +66,12 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 	}
 
 	if only, fixed := rpc.FixedNode(ctx); fixed { // the caller has chosen a node with OnNode
-		ac.backend.Notify(fmt.Sprintf("showing only what node %s has seen", only))
+		ac.rpc.Notify(fmt.Sprintf("showing only what node %s has seen", only))
 	} else if len(silent) > 0 {
-		ac.backend.Notify(rpc.Nodes(silent) + " did not answer, so some elections or votes may be missing")
+		ac.rpc.Notify(rpc.Nodes(silent) + " did not answer, so some elections or votes may be missing")
 	}
 
-	soon, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
+	soon, cancel := ac.rpc.WithTimeout(ctx, rpc.StatusWait)
 	defer cancel()
 	events, _ := ac.Chronicle(soon, 0, 0) // all events, without waiting; on failure, the report lacks what happened to each leader
 	return election.Explain(records, events), ctx.Err()

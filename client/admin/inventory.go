@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dmalloc/client/control"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
@@ -63,34 +63,34 @@ const homeTimeout = time.Second
 // returns the cached copy. Either may lack the latest changes. Callers must not modify the result.
 func (ac AdminClient) Directory(ctx context.Context) (*message.Directory, error) {
 	if err := scope.Refuse(ctx); err != nil {
-		return ac.backend.Directory(), err
+		return ac.rpc.Directory(), err
 	}
-	ac.backend.Refresh(ctx)
-	return ac.backend.Directory(), ctx.Err()
+	ac.rpc.Refresh(ctx)
+	return ac.rpc.Directory(), ctx.Err()
 }
 
 // refreshQuickly updates the cached directory, with a time limit. Without one, Refresh would wait for each paused node in turn.
 func (ac AdminClient) refreshQuickly(ctx context.Context) {
-	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
+	ctx, cancel := ac.rpc.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
-	ac.backend.Refresh(ctx)
+	ac.rpc.Refresh(ctx)
 }
 
 // nodeStatuses returns the status of each node that answers. It also picks a substitute if the home node is down.
 func (ac AdminClient) nodeStatuses(ctx context.Context) map[message.NodeID]message.NodeStatus {
 	all := map[message.NodeID]message.NodeStatus{}
-	rpc.Broadcast(ctx, ac.backend, message.STATUS, func(n message.NodeID, a *message.Message) {
+	ac.rpc.Broadcast(ctx, message.STATUS, func(n message.NodeID, a *message.Message) {
 		var s message.NodeStatus
 		if json.Unmarshal(a.Data, &s) == nil {
 			all[n] = s
 		}
 	})
-	ac.backend.ChooseHome(func(n message.NodeID) (alive bool) {
+	ac.rpc.ChooseHome(func(n message.NodeID) (alive bool) {
 		if _, answers := all[n]; answers {
 			return true
 		}
 		// The current home node may miss one reply without being replaced.
-		return n == ac.backend.Home() && time.Since(ac.backend.LastHeard(n)) < homeTimeout
+		return n == ac.rpc.Home() && time.Since(ac.rpc.LastHeard(n)) < homeTimeout
 	})
 	return all
 }
@@ -102,12 +102,12 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 	}
 
 	var processes []control.Node
-	if ac.backend.Launcher().States != nil {
-		processes, _ = ac.backend.Launcher().States(ctx) // on failure, the nodes' own reports are enough
+	if ac.launcher.States != nil {
+		processes, _ = ac.launcher.States(ctx) // on failure, the nodes' own reports are enough
 	}
 	ac.refreshQuickly(ctx) // the membership may have changed
 	statuses := ac.nodeStatuses(ctx)
-	d := ac.backend.Directory()
+	d := ac.rpc.Directory()
 
 	present := d.Present()
 	nodes := make([]control.Node, len(present))
@@ -227,7 +227,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 	}
 	ac.refreshQuickly(ctx) // a stale directory would have the old IDs of replaced replicas
 	statuses := ac.nodeStatuses(ctx)
-	d := ac.backend.Directory()
+	d := ac.rpc.Directory()
 
 	out := make([]Company, len(d.Companies))
 	for i, c := range d.Companies {

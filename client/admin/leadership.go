@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
 	"dmalloc/election"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
@@ -31,11 +31,11 @@ func Rebalance(ctx context.Context, ac AdminClient, company message.CompanyID, n
 
 // lead implements Lead and Rebalance. rebalance only determines the cause that the election history shows.
 func (ac AdminClient) lead(ctx context.Context, company message.CompanyID, node message.NodeID, rebalance bool) error {
-	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(ac.backend, "transferring leadership")); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(ac.rpc, "transferring leadership")); err != nil {
 		return err
 	}
 
-	d := ac.backend.Directory()
+	d := ac.rpc.Directory()
 	c := d.Company(company)
 	if c == nil {
 		return noSuchCompany(d, company)
@@ -56,7 +56,7 @@ func (ac AdminClient) lead(ctx context.Context, company message.CompanyID, node 
 		if rebalance {
 			m.Text = election.Rebalance // the cause, for the election history
 		}
-		reply, err := ac.backend.Do(ctx, company, m)
+		reply, err := ac.rpc.Do(ctx, company, m)
 		if err == nil {
 			err = reply.Err()
 		}
@@ -82,7 +82,7 @@ func (ac AdminClient) confirmTransfer(ctx context.Context, company message.Compa
 	// The node may still claim an earlier term in which it led. Accept only the last known term or, if another node led in that
 	// term, a later one.
 	minTerm := uint64(0)
-	if leader, known := ac.backend.Leaders().Get(company); known {
+	if leader, known := ac.rpc.Leaders.Get(company); known {
 		minTerm = leader.Term
 		if leader.Node != node {
 			minTerm++
@@ -92,9 +92,9 @@ func (ac AdminClient) confirmTransfer(ctx context.Context, company message.Compa
 	for range transferPolls {
 		m := message.New(message.WHOISLEADER)
 		m.Company = company
-		reply, err := ac.backend.Call(ctx, node, m, rpc.StatusWait)
+		reply, err := ac.rpc.Call(ctx, node, m, rpc.StatusWait)
 		if err == nil && claimsLeadership(reply, node, minTerm) {
-			ac.backend.Leaders().Learn(company, node, reply.Term)
+			ac.rpc.Leaders.Learn(company, node, reply.Term)
 			return true, nil
 		}
 		select {
@@ -127,32 +127,32 @@ const maxParallelTransfers = 4
 // choice lasts until the next LeadAll or ClearMaster.
 func (ac AdminClient) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error) {
 	// Under an idempotency key, Decide commits the choice at most once. It calls choose, or resume if that has already happened.
-	// Each gets its own Backend, which it must use.
-	choose := func(b Backend) (Mastery, error) {
+	// Each must send through the client that it receives.
+	choose := func(cl *rpc.Client) (Mastery, error) {
 		choice := message.New(message.MASTER)
 		message.Set(choice, message.MasterRequest{Node: uint64(node)})
-		if err := b.Commit(ctx, choice); err != nil {
+		if err := cl.ChangeDirectory(ctx, choice); err != nil {
 			return Mastery{Node: node}, err
 		}
-		return New(b).transferAll(ctx, node)
+		return Derive(ac, cl).transferAll(ctx, node)
 	}
-	resume := func(b Backend, _ []byte) (Mastery, error) { // an earlier attempt has committed the choice
-		return New(b).transferAll(ctx, node)
+	resume := func(cl *rpc.Client, _ []byte) (Mastery, error) { // an earlier attempt has committed the choice
+		return Derive(ac, cl).transferAll(ctx, node)
 	}
-	return idempotency.Decide(ctx, ac.backend, message.MASTER, choose, resume)
+	return idempotency.Decide(ctx, ac.rpc, message.MASTER, choose, resume)
 }
 
 // transferAll transfers to a node the leadership of its companies, if it is still the master.
 func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mastery, error) {
 	m := Mastery{Node: node, Leads: []message.CompanyID{}, Later: []message.CompanyID{}, Other: []message.CompanyID{}}
-	d, err := ac.backend.Decided(ctx) // the current directory
+	d, err := ac.rpc.Decided(ctx) // the current directory
 	if err != nil {
 		return m, multistep.Interrupted(err, "the master was chosen all the same") // replaces "nothing was changed" in the error
 	}
 
-	transferCtx, cancel := rpc.WithTimeout(ctx, ac.backend, transferTimeout)
+	transferCtx, cancel := ac.rpc.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	reply, err := ac.backend.Call(transferCtx, node, message.New(message.TEST), rpc.StatusWait)
+	reply, err := ac.rpc.Call(transferCtx, node, message.New(message.TEST), rpc.StatusWait)
 	reachable := err == nil && reply.Status == message.Done
 	stillMaster := d.Master != nil && *d.Master == node
 
@@ -197,10 +197,10 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 func (ac AdminClient) ClearMaster(ctx context.Context) error {
 	reset := message.New(message.MASTER)
 	message.Set(reset, message.MasterRequest{Clear: true})
-	commit := func(b Backend) error { return b.Commit(ctx, reset) }
-	if err := idempotency.Once(ctx, ac.backend, message.MASTER, commit); err != nil {
+	commit := func(cl *rpc.Client) error { return cl.ChangeDirectory(ctx, reset) }
+	if err := idempotency.Once(ctx, ac.rpc, message.MASTER, commit); err != nil {
 		return err
 	}
-	_, err := ac.backend.Decided(ctx) // so that the cached directory has the change
+	_, err := ac.rpc.Decided(ctx) // so that the cached directory has the change
 	return err
 }

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/hold"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/raftlog"
@@ -43,7 +43,7 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 	if err := scope.Refuse(ctx); err != nil {
 		return raftlog.View{}, err
 	}
-	d := ac.backend.Directory()
+	d := ac.rpc.Directory()
 	c := d.Company(company)
 	if c == nil {
 		return raftlog.View{}, noSuchCompany(d, company)
@@ -102,11 +102,11 @@ func unreachableOwners(c *message.Company) (all []raftlog.Replica) {
 // majority. It uses the launcher's list of faults, because a replica's own state shows a partition only after a timeout. Package
 // health has the same rule.
 func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory, c *message.Company, v raftlog.View) {
-	listFaults := ac.backend.Launcher().Faults
+	listFaults := ac.launcher.Faults
 	if listFaults == nil {
 		return
 	}
-	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
+	ctx, cancel := ac.rpc.WithTimeout(ctx, rpc.StatusWait)
 	defer cancel()
 	faults, _ := listFaults(ctx) // on failure, assume that there are none
 
@@ -140,13 +140,13 @@ func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory,
 
 // addProcessStates replaces "unreachable" with the state of the node's process, if the launcher knows that it does not run.
 func (ac AdminClient) addProcessStates(ctx context.Context, all []raftlog.Replica) {
-	states := ac.backend.Launcher().States
+	states := ac.launcher.States
 	unreachable := func(r raftlog.Replica) bool { return r.State == raftlog.Unreachable }
 	if states == nil || !slices.ContainsFunc(all, unreachable) {
 		return
 	}
 
-	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
+	ctx, cancel := ac.rpc.WithTimeout(ctx, rpc.StatusWait)
 	defer cancel()
 	nodes, _ := states(ctx) // on failure, the replicas stay "unreachable"
 	for _, n := range nodes {
@@ -163,7 +163,7 @@ func (ac AdminClient) addProcessStates(ctx context.Context, all []raftlog.Replic
 
 // askReplica replaces r with its node's answer, if there is one.
 func (ac AdminClient) askReplica(ctx context.Context, company message.CompanyID, q raftlog.Query, r *raftlog.Replica) {
-	reply, err := ac.backend.Call(ctx, r.Node, raftlog.Request(company, q), rpc.StatusTimeout)
+	reply, err := ac.rpc.Call(ctx, r.Node, raftlog.Request(company, q), rpc.StatusTimeout)
 	if err != nil || reply.Status != message.Done {
 		return
 	}
@@ -195,7 +195,7 @@ func (s logSource) leaderlessNote() string {
 // logSources chooses a node for each company: the leader in the highest term or, if there is none, the replica that has applied most.
 func (ac AdminClient) logSources(ctx context.Context, d *message.Directory) map[message.CompanyID]logSource {
 	replicas := map[message.CompanyID][]logSource{}
-	rpc.Broadcast(ctx, ac.backend, message.STATUS, func(n message.NodeID, a *message.Message) {
+	ac.rpc.Broadcast(ctx, message.STATUS, func(n message.NodeID, a *message.Message) {
 		var s message.NodeStatus
 		if json.Unmarshal(a.Data, &s) == nil {
 			for _, r := range s.Replicas {
@@ -235,7 +235,7 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := ac.backend.Directory()
+	d := ac.rpc.Directory()
 	if !all && d.Company(company) == nil {
 		return nil, noSuchCompany(d, company)
 	}
@@ -311,7 +311,7 @@ func (ac AdminClient) assignLogSources(
 		notes = []string{fmt.Sprintf("showing the copy of node %s, which may be behind", fixedNode)}
 	}
 	if len(notes) > 0 {
-		ac.backend.Notify(strings.Join(notes, "; "))
+		ac.rpc.Notify(strings.Join(notes, "; "))
 	}
 	return byNode, nil
 }
@@ -328,8 +328,8 @@ func (ac AdminClient) operations(
 		m := message.New(message.LOG)
 		m.Company = id
 		message.Set(m, message.LogRequest{Count: uint64(count), Details: true})
-		soon, cancel := rpc.WithTimeout(ctx, ac.backend, logTimeout)
-		a, err := rpc.AskNode(soon, ac.backend, n, m)
+		soon, cancel := ac.rpc.WithTimeout(ctx, logTimeout)
+		a, err := ac.rpc.AskNode(soon, n, m)
 		cancel()
 
 		var lines []message.LogLine

@@ -33,7 +33,7 @@ func (ac AdminClient) queryOccupancy(ctx context.Context, leaders []companyLeade
 		wg.Go(func() {
 			m := message.New(message.SPACE)
 			m.Company = l.company
-			reply, err := ac.backend.Call(ctx, l.node, m, occupancyTimeout)
+			reply, err := ac.rpc.Call(ctx, l.node, m, occupancyTimeout)
 			if err != nil || reply.Status != message.Done {
 				return
 			}

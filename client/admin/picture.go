@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/sys/wait"
 )
@@ -28,13 +28,13 @@ func (ac AdminClient) Picture(ctx context.Context) (picture.State, error) {
 
 // pollOnce returns a picture without events and occupancy.
 func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
-	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
+	ctx, cancel := ac.rpc.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
 
 	// Ask the launcher and all nodes in parallel. The poller records each reply, and p.picture merges them.
 	p := newPoller(ctx, ac)
 	p.tasks.Go(func() { p.queryLauncher() })
-	for _, n := range ac.backend.Directory().Present() {
+	for _, n := range ac.rpc.Directory().Present() {
 		p.tasks.Go(func() {
 			pulse, version, err := p.pulse(n.ID, 0, 0) // version 0 makes the node reply at once
 			if err != nil {                            // a message may have been lost with its connection

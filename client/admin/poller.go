@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client/control"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/sys/wait"
@@ -50,7 +50,7 @@ type poller struct {
 }
 
 func newPoller(ctx context.Context, ac AdminClient) *poller {
-	noLauncher := ac.backend.Launcher().States == nil && ac.backend.Launcher().Faults == nil
+	noLauncher := ac.launcher.States == nil && ac.launcher.Faults == nil
 	p := &poller{
 		admin:         ac,
 		ctx:           ctx,
@@ -63,11 +63,11 @@ func newPoller(ctx context.Context, ac AdminClient) *poller {
 	}
 
 	// In a large cluster, each node is polled less often, so that a viewer gets about 100 replies per pulseInterval.
-	nodes := len(ac.backend.Directory().Present())
+	nodes := len(ac.rpc.Directory().Present())
 	p.pollTime = max(pulseInterval/2, time.Duration(nodes)*pulseInterval/100)
 	p.interval = max(pulseInterval, p.pollTime)
 	// A node's report counts as fresh until the reply to the next poll is overdue.
-	p.reports.Fresh = (p.pollTime + pulseGrace + rpc.Slack(ac.backend)).Milliseconds()
+	p.reports.Fresh = (p.pollTime + pulseGrace + ac.rpc.Slack()).Milliseconds()
 	return p
 }
 
@@ -75,7 +75,7 @@ func newPoller(ctx context.Context, ac AdminClient) *poller {
 func (p *poller) startPolling() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, n := range p.admin.backend.Directory().Present() {
+	for _, n := range p.admin.rpc.Directory().Present() {
 		if !p.polling[n.ID] {
 			p.polling[n.ID] = true
 			p.tasks.Go(func() { p.pollNode(n.ID) })
@@ -102,7 +102,7 @@ func (p *poller) pollNode(n message.NodeID) {
 	var seen uint64 // the version of the node's state in the last reply
 	failures := 0   // consecutive failed polls
 	for {
-		if d := p.admin.backend.Directory().Node(n); d == nil || d.Gone {
+		if d := p.admin.rpc.Directory().Node(n); d == nil || d.Gone {
 			return
 		}
 		_, version, err := p.pulse(n, seen, p.pollTime)
@@ -162,7 +162,7 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 	}
 
 	begin := time.Now()
-	a, err := p.admin.backend.Call(p.ctx, n, m, wait+pulseGrace)
+	a, err := p.admin.rpc.Call(p.ctx, n, m, wait+pulseGrace)
 	if err == nil {
 		err = a.Err()
 	}
@@ -183,8 +183,8 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 		pulse.NodeStatus, clock, err = p.admin.probeNode(p.ctx, n)
 	}
 
-	if err == nil && pulse.Epoch > p.admin.backend.Directory().Epoch { // the node has a newer directory
-		p.admin.backend.SetDirectory(rpc.FetchDirectory(p.ctx, p.admin.backend, n))
+	if err == nil && pulse.Epoch > p.admin.rpc.Directory().Epoch { // the node has a newer directory
+		p.admin.rpc.SetDirectory(p.admin.rpc.FetchDirectory(p.ctx, n))
 	}
 
 	p.mu.Lock()
@@ -220,7 +220,7 @@ func (p *poller) pollLauncher() {
 
 // queryLauncher fetches the process states and active faults, and reports whether they have changed.
 func (p *poller) queryLauncher() bool {
-	ctx, cancel := rpc.WithTimeout(p.ctx, p.admin.backend, rpc.StatusTimeout)
+	ctx, cancel := p.admin.rpc.WithTimeout(p.ctx, rpc.StatusTimeout)
 	defer cancel()
 	var (
 		processes map[message.NodeID]string
@@ -230,10 +230,10 @@ func (p *poller) queryLauncher() bool {
 		statesErr, faultsErr error
 	)
 
-	if p.admin.backend.Launcher().States != nil {
+	if p.admin.launcher.States != nil {
 		wg.Go(func() {
 			var nodes []control.Node
-			nodes, statesErr = p.admin.backend.Launcher().States(ctx)
+			nodes, statesErr = p.admin.launcher.States(ctx)
 			if statesErr != nil {
 				return // the nodes' own reports are enough
 			}
@@ -243,8 +243,8 @@ func (p *poller) queryLauncher() bool {
 			}
 		})
 	}
-	if p.admin.backend.Launcher().Faults != nil {
-		wg.Go(func() { faults, faultsErr = p.admin.backend.Launcher().Faults(ctx) })
+	if p.admin.launcher.Faults != nil {
+		wg.Go(func() { faults, faultsErr = p.admin.launcher.Faults(ctx) })
 	}
 	wg.Wait()
 
@@ -255,13 +255,13 @@ func (p *poller) queryLauncher() bool {
 
 	// A cluster of standalone nodes has no launcher, and refuses both queries as Unsupported.
 	refused := message.CodeOf(statesErr) == message.Unsupported && message.CodeOf(faultsErr) == message.Unsupported
-	hasLauncher := p.admin.backend.Launcher().States != nil && !refused
+	hasLauncher := p.admin.launcher.States != nil && !refused
 	return p.reports.Launched(hasLauncher, processes, faults) // records them, and reports whether they have changed
 }
 
 // awaitFirstRound waits for firstRoundDone, but no longer than Status would.
 func (p *poller) awaitFirstRound() {
-	timer := time.NewTimer(rpc.StatusTimeout + rpc.Slack(p.admin.backend))
+	timer := time.NewTimer(rpc.StatusTimeout + p.admin.rpc.Slack())
 	defer timer.Stop()
 	for !p.firstRoundDone() {
 		select {
@@ -278,14 +278,14 @@ func (p *poller) awaitFirstRound() {
 func (p *poller) picture() picture.State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.reports.State(time.Now().UnixMilli(), p.admin.backend.Directory())
+	return p.reports.State(time.Now().UnixMilli(), p.admin.rpc.Directory())
 }
 
 // firstRoundDone reports whether the launcher and every node have answered or proved unreachable.
 func (p *poller) firstRoundDone() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, n := range p.admin.backend.Directory().Present() {
+	for _, n := range p.admin.rpc.Directory().Present() {
 		if !p.tried[n.ID] {
 			return false
 		}

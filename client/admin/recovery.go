@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -95,27 +95,27 @@ const (
 // Survey plans the recovery of a company that has lost its majority, and changes nothing. The error is InvalidArgument if a
 // majority answers, or if an owner that answers still hears from a leader, because then nothing is lost. It is Unavailable
 // if no owner that answers has any data of the company.
-func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery, error) {
+func Survey(ctx context.Context, ac AdminClient, company message.CompanyID) (Recovery, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return Recovery{}, err
 	}
 	if company == Registers { // a special ID, which stands for the registers
-		return New(b).surveyOnlyRegisters(ctx)
+		return ac.surveyOnlyRegisters(ctx)
 	}
 
 	begin := time.Now()
 	for {
-		r, report, err := New(b).surveyOnce(ctx, company)
+		r, report, err := ac.surveyOnce(ctx, company)
 		if err != nil {
 			return r, err
 		}
 		if report == nil { // no owner hears from a leader, so the company needs the recovery; the registers may need one too
-			r.Registers, err = New(b).surveyRegisters(ctx, r.Missing)
+			r.Registers, err = ac.surveyRegisters(ctx, r.Missing)
 			return r, err
 		}
 
 		// An owner still has a leader. Give that leader time to notice that it has lost its majority.
-		if time.Since(begin) > stepDownTimeout+2*rpc.Slack(b) {
+		if time.Since(begin) > stepDownTimeout+2*ac.rpc.Slack() {
 			return r, message.Errorf(message.InvalidArgument,
 				"company %s still has a majority: node %s is in contact with its leader, node %s; "+
 					"the owners that this client cannot reach (%s) may still be running; nothing was changed",
@@ -235,7 +235,7 @@ func isRecovering(c *message.Company) bool {
 // replicaStatuses returns the status of a company's owners by replica ID. It leaves out a node that does not run the replica
 // that the directory lists.
 func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) map[uint64]message.ReplicaStatus {
-	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
+	ctx, cancel := ac.rpc.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
 
 	var (
@@ -272,7 +272,7 @@ func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) m
 // If yes is false, Recover changes nothing and returns an InvalidArgument error that says what may be lost. The error is
 // also InvalidArgument if the company still has a majority, and Unavailable if no owner that answers has any of its data.
 func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, yes bool) (Recovery, error) {
-	if err := idempotency.Refuse(ac.backend, "a recovery"); err != nil {
+	if err := idempotency.Refuse(ac.rpc, "a recovery"); err != nil {
 		return Recovery{}, err
 	}
 
@@ -282,7 +282,7 @@ func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, ye
 	defer cancel()
 
 	for try := 1; ; try++ {
-		r, err := Survey(step, ac.backend, company)
+		r, err := Survey(step, ac, company)
 		if err != nil {
 			return r, err
 		}
@@ -298,7 +298,7 @@ func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, ye
 		}
 
 		move := message.Move{Company: company, Node: r.Node, From: r.replica, Epoch: r.epoch}
-		err = rpc.Change(step, ac.backend, message.RECOVER, move)
+		err = ac.rpc.Change(step, message.RECOVER, move)
 		stale := message.CodeOf(err) == message.Stale // the directory has changed since the survey
 		if stale && ac.recoveryApplied(step, r) {     // that change was this very recovery
 			err = nil
@@ -355,11 +355,11 @@ func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
 // The node first saves and loads the company's whole state, which can take long. Whenever it reports such work, the timeout of
 // ctx therefore starts again.
 func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
-	ac.backend.Notify(fmt.Sprintf("recovering company %s on node %s", r.Company, r.Node))
+	ac.rpc.Notify(fmt.Sprintf("recovering company %s on node %s", r.Company, r.Node))
 	poll := func(ctx context.Context) (serving, working bool) {
 		d, _ := ac.Directory(ctx) // after an error, d is the cached one
 		c := d.Company(r.Company)
-		status := rpc.NodeStatus(ctx, ac.backend, r.Node)
+		status := ac.rpc.NodeStatus(ctx, r.Node)
 		working = status.Work != ""
 		if c == nil || c.Generation < r.Generation || c.Unindexed { // Unindexed: the directory has not loaded its names yet
 			return false, working

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
 	"dmalloc/internal/core/registers/signed"
@@ -83,7 +83,7 @@ func (ac AdminClient) surveyOnlyRegisters(ctx context.Context) (Recovery, error)
 // When the registers are recovered along with a company, lost lists the nodes that the user gives up for that company. The plan
 // is then refused if the registers would have to give up any other node.
 func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID) (*RegisterRecovery, error) {
-	d, err := ac.backend.Decided(ctx) // the current directory
+	d, err := ac.rpc.Decided(ctx) // the current directory
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +160,7 @@ func (ac AdminClient) reachableMembers(ctx context.Context, d *message.Directory
 	for _, n := range d.Present() {
 		wg.Go(func() {
 			// REGCONF is used as a probe, because the register replica itself answers it, with its incarnation.
-			reply, err := ac.backend.Call(ctx, n.ID, message.New(message.REGCONF), memberTimeout)
+			reply, err := ac.rpc.Call(ctx, n.ID, message.New(message.REGCONF), memberTimeout)
 			if err != nil || reply.Status != message.Done {
 				return
 			}
@@ -175,12 +175,12 @@ func (ac AdminClient) reachableMembers(ctx context.Context, d *message.Directory
 
 // recoverRegisters commits a plan. The nodes then carry it out.
 func (ac AdminClient) recoverRegisters(ctx context.Context, r *RegisterRecovery) error {
-	ac.backend.Notify("recovering the registers on " + rpc.Nodes(r.nodes))
+	ac.rpc.Notify("recovering the registers on " + rpc.Nodes(r.nodes))
 	for try := 1; ; try++ {
 		m := message.New(message.REGRECOVER)
 		m.Value = r.epoch // the directory refuses the plan if the configuration has changed since
 		m.Data = message.JSON(r.nodes)
-		err := ac.backend.Commit(ctx, m)
+		err := ac.rpc.ChangeDirectory(ctx, m)
 
 		// Stale means that the configuration has changed: the cluster is moving the registers by itself, or an earlier copy of
 		// this request was applied and its reply was lost. Plan again. If there is no new plan and no error, no recovery is needed.
@@ -211,7 +211,7 @@ func (ac AdminClient) awaitRegisters(ctx context.Context) error {
 // pollRegisters reports whether the recovery of the registers is complete and, if not, whether a surviving owner of the directory
 // is busy with long work.
 func (ac AdminClient) pollRegisters(ctx context.Context) (done, working bool) {
-	d, err := ac.backend.Decided(ctx)
+	d, err := ac.rpc.Decided(ctx)
 	if err != nil {
 		return false, false
 	}
@@ -221,7 +221,7 @@ func (ac AdminClient) pollRegisters(ctx context.Context) (done, working bool) {
 
 	for _, n := range d.Company(0).OwnerNodes() {
 		lost := slices.ContainsFunc(d.Registers.Lost, func(m message.Member) bool { return m.Node == n })
-		if !lost && rpc.NodeStatus(ctx, ac.backend, n).Work != "" {
+		if !lost && ac.rpc.NodeStatus(ctx, n).Work != "" {
 			return false, true
 		}
 	}

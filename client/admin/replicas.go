@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers/signed"
@@ -19,16 +19,16 @@ import (
 //
 // InvalidArgument means that too few nodes are running, and OutOfMemory that the data would not fit. Nothing was changed then.
 func (ac AdminClient) SetReplicas(ctx context.Context, n int) error {
-	// Under an idempotency key, Once commits the change at most once. The function must use the Backend that it receives.
-	err := idempotency.Once(ctx, ac.backend, message.REPLICAS, func(b Backend) error {
-		m, err := New(b).planReplicas(ctx, n)
+	// Under an idempotency key, Once commits the change at most once. The function must use the client that it receives.
+	err := idempotency.Once(ctx, ac.rpc, message.REPLICAS, func(cl *rpc.Client) error {
+		m, err := Derive(ac, cl).planReplicas(ctx, n)
 		if err != nil {
 			return fmt.Errorf("cannot change the number of replicas to %d: %w", n, err)
 		}
-		return b.Commit(ctx, m)
+		return cl.ChangeDirectory(ctx, m)
 	})
 	if err == nil {
-		_, err = ac.backend.Decided(ctx) // read the directory, so that this client's next status has the change
+		_, err = ac.rpc.Decided(ctx) // read the directory, so that this client's next status has the change
 		// An error of that read must not say that nothing was changed.
 		err = multistep.Interrupted(err, "the number of replicas was set all the same")
 	}
@@ -37,14 +37,14 @@ func (ac AdminClient) SetReplicas(ctx context.Context, n int) error {
 
 // planReplicas checks that the cluster can hold n replicas of each company, and returns the request that makes the change.
 func (ac AdminClient) planReplicas(ctx context.Context, n int) (*message.Message, error) {
-	d, err := ac.backend.Decided(ctx)
+	d, err := ac.rpc.Decided(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	// Send an empty read to each company. It waits until the leader has applied its log, so that the usage below is current.
 	for _, c := range d.Companies[1:] {
-		if _, err := rpc.Ask(ctx, ac.backend, c.ID, message.New(message.LOOK)); err != nil {
+		if _, err := ac.rpc.Ask(ctx, c.ID, message.New(message.LOOK)); err != nil {
 			return nil, err
 		}
 	}

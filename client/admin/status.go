@@ -7,8 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/client/registers"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
@@ -24,7 +25,7 @@ func (ac AdminClient) Status(ctx context.Context) (health.Report, error) {
 
 // collectHealth gathers the reports of all nodes and the launcher, and caches the newest directory that it finds.
 func (ac AdminClient) collectHealth(ctx context.Context) health.View {
-	ask, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
+	ask, cancel := ac.rpc.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
 	v := health.View{
 		Statuses:  map[message.NodeID]message.NodeStatus{},
@@ -36,12 +37,12 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 		mu sync.Mutex // guards v and newest
 		wg sync.WaitGroup
 	)
-	newest := ac.backend.Directory()
+	newest := ac.rpc.Directory()
 
 	// Ask the launcher for the processes and faults, and find the lying replicas of signed registers.
-	if ac.backend.Launcher().States != nil {
+	if ac.launcher.States != nil {
 		wg.Go(func() {
-			processes, _ := ac.backend.Launcher().States(ask) // on failure, the nodes' own reports are enough
+			processes, _ := ac.launcher.States(ask) // on failure, the nodes' own reports are enough
 			mu.Lock()
 			defer mu.Unlock()
 			for _, p := range processes {
@@ -50,9 +51,9 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 			}
 		})
 	}
-	if ac.backend.Launcher().Faults != nil {
+	if ac.launcher.Faults != nil {
 		wg.Go(func() {
-			faults, _ := ac.backend.Launcher().Faults(ask)
+			faults, _ := ac.launcher.Faults(ask)
 			mu.Lock()
 			defer mu.Unlock()
 			v.Faults = faults
@@ -60,7 +61,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	}
 	if newest.Settings.Signed {
 		wg.Go(func() {
-			liars := ac.backend.KnownLiars(ask)
+			liars := registers.KnownLiars(ask, ac.registers)
 			mu.Lock()
 			defer mu.Unlock()
 			v.Liars = liars
@@ -82,11 +83,11 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	for _, n := range newest.Present() {
 		wg.Go(func() { probe(n.ID) })
 		wg.Go(func() {
-			d := rpc.FetchDirectory(ask, ac.backend, n.ID) // nil unless it differs from the cached one
+			d := ac.rpc.FetchDirectory(ask, n.ID) // nil unless it differs from the cached one
 			mu.Lock()
 			defer mu.Unlock()
 			if d != nil && d.Epoch > newest.Epoch {
-				ac.backend.SetDirectory(d)
+				ac.rpc.SetDirectory(d)
 				// Also probe the nodes that only the newer directory lists. New nodes are always appended to Nodes.
 				for _, added := range d.Nodes[min(len(newest.Nodes), len(d.Nodes)):] {
 					wg.Go(func() { probe(added.ID) })
@@ -97,7 +98,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	}
 	wg.Wait()
 
-	ac.backend.SetDirectory(newest)
+	ac.rpc.SetDirectory(newest)
 	v.Directory = newest
 	return v
 }
@@ -106,7 +107,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 // error is at most half of that time.
 func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s message.NodeStatus, c health.Clock, err error) {
 	var begin time.Time
-	a, err := rpc.CallTwice(ctx, ac.backend, n, func() *message.Message { // called again if the node is silent
+	a, err := ac.rpc.CallTwice(ctx, n, func() *message.Message { // called again if the node is silent
 		begin = time.Now()
 		return message.New(message.STATUS)
 	})
@@ -127,10 +128,8 @@ func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s messag
 // Timeout returns a time limit that suits one command in this cluster: 5 seconds, or more if its elections, network or disks are
 // slow. It is long enough for an election with one split vote.
 func Timeout(ac AdminClient) time.Duration {
-	if c, ok := ac.backend.(interface{ RefreshSlack() }); ok {
-		c.RefreshSlack() // the cluster may have become slower since the last request
-	}
-	forElections := 5 * ac.backend.Directory().Settings.ElectionTimeout()
-	forLatency := (6 * rpc.Slack(ac.backend)).Round(time.Second)
+	ac.rpc.RefreshSlack() // the cluster may have become slower since the last request
+	forElections := 5 * ac.rpc.Directory().Settings.ElectionTimeout()
+	forLatency := (6 * ac.rpc.Slack()).Round(time.Second)
 	return max(5*time.Second, forElections, forLatency)
 }

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/core/stepping"
 	"dmalloc/internal/sys/wait"
@@ -36,7 +36,7 @@ const lookTimeout = 8 * time.Second
 func (ac AdminClient) StepRaft(
 	ctx context.Context, company message.CompanyID, a stepping.Action,
 ) (steps []stepping.Step, err error) {
-	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(ac.backend, "stepping Raft")); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(ac.rpc, "stepping Raft")); err != nil {
 		return nil, err
 	}
 	if len(a.IDs) > stepping.MaxIDs {
@@ -128,7 +128,7 @@ type stepper struct {
 
 // newStepper collects the state of the replicas on the given nodes. If nodes is nil, it asks all owners that may be running.
 func (ac AdminClient) newStepper(ctx context.Context, company message.CompanyID, nodes []message.NodeID) (*stepper, error) {
-	d := ac.backend.Directory()
+	d := ac.rpc.Directory()
 	c := d.Company(company)
 	if c == nil {
 		return nil, noSuchCompany(d, company)
@@ -164,9 +164,9 @@ func (ac AdminClient) newStepper(ctx context.Context, company message.CompanyID,
 func (s *stepper) call(ctx context.Context, n message.NodeID, q stepping.Request) (r stepping.Replica, err error) {
 	q.Next = s.next
 	q.Epoch = s.epoch
-	a, err := rpc.AskNode(ctx, s.ac.backend, n, q.Message(s.company))
+	a, err := s.ac.rpc.AskNode(ctx, n, q.Message(s.company))
 	for a != nil && a.Status == message.Busy && wait.Sleep(ctx, leaderPollInterval) { // after Busy, the request is safe to repeat
-		a, err = rpc.AskNode(ctx, s.ac.backend, n, q.Message(s.company))
+		a, err = s.ac.rpc.AskNode(ctx, n, q.Message(s.company))
 	}
 	if err == nil {
 		err = json.Unmarshal(a.Data, &r)
@@ -195,7 +195,7 @@ func (s *stepper) record(n message.NodeID, r stepping.Replica, err error) {
 
 // askAll sends a request to several replicas at once. It returns the first error, preferring one that is not Unavailable.
 func (s *stepper) askAll(ctx context.Context, nodes []message.NodeID, do string) (err error) {
-	ctx, cancel := rpc.WithTimeout(ctx, s.ac.backend, lookTimeout)
+	ctx, cancel := s.ac.rpc.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	replies := make([]stepping.Replica, len(nodes))
 	errs := make([]error, len(nodes))

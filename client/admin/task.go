@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -45,7 +45,7 @@ func (ac AdminClient) finishTask(
 		for unfinished() && reply.Value == progress {
 			err = observe(reply)
 			if err == nil {
-				reply, err = ac.backend.Call(step, m.Target, new(*m), stallTimeout) // with a copy of m, which Call modifies
+				reply, err = ac.rpc.Call(step, m.Target, new(*m), stallTimeout) // with a copy of m, which Call modifies
 			}
 		}
 		cancel()
@@ -63,7 +63,7 @@ func (ac AdminClient) finishTask(
 		stop.Company = m.Company
 		stop.Token = m.Token
 		stop.Length = 1 // marks the request as a cancellation
-		_, _ = ac.backend.Call(context.WithoutCancel(ctx), m.Target, stop, rpc.StatusWait)
+		_, _ = ac.rpc.Call(context.WithoutCancel(ctx), m.Target, stop, rpc.StatusWait)
 	}
 	return nil, err
 }

@@ -8,13 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/client/rpctest"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 // slowOwners simulates owners that apply 10 entries per millisecond, and need a minute to hash their state. Node n is n ms away.
 type slowOwners struct {
-	Backend
 	begin time.Time
 	stuck message.NodeID // it responds, but makes no progress
 
@@ -28,8 +28,7 @@ type slowTask struct {
 	since time.Time
 }
 
-func (o *slowOwners) Call(ctx context.Context, n message.NodeID, m *message.Message, _ time.Duration) (*message.Message, error) {
-	m.Target = n
+func (o *slowOwners) answer(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error) {
 	time.Sleep(time.Duration(n) * time.Millisecond)
 	a, applied := m.Answer(message.Done, ""), 1+uint64(time.Since(o.begin)/(100*time.Microsecond))
 	if m.Op != message.VERIFY {
@@ -70,7 +69,7 @@ func TestVerifyWaitsForProgress(t *testing.T) {
 			o := &slowOwners{begin: time.Now(), stuck: stuck, tasks: map[uint64]*slowTask{}}
 			reports := 0
 			ctx := wait.WithProgress(wait.WithStepTimeout(t.Context(), 5*time.Second), func(string, ...any) { reports++ })
-			v := New(o).verifyCompany(ctx, &message.Company{ID: 1, Owners: []message.Owner{{Node: 1}, {Node: 2}, {Node: 3}}})
+			v := AdminClient{rpc: rpctest.New(rpctest.Directory(), o.answer)}.verifyCompany(ctx, &message.Company{ID: 1, Owners: []message.Owner{{Node: 1}, {Node: 2}, {Node: 3}}})
 			if len(v.Owners) != equal || strings.Contains(v.Missing, "node 2: the request has stopped making progress") != (stuck == 2) {
 				t.Errorf("with node %s stuck: %+v", stuck, v)
 			}

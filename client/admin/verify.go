@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -45,7 +45,7 @@ func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := rpc.CurrentDirectory(ctx, ac.backend)
+	d := ac.rpc.CurrentDirectory(ctx)
 	if !all && d.Company(company) == nil {
 		return nil, noSuchCompany(d, company)
 	}
@@ -112,7 +112,7 @@ func (ac AdminClient) newestApplied(ctx context.Context, c *message.Company, got
 		if got.missing[n] != "" {
 			return nil
 		}
-		for _, r := range rpc.NodeStatus(ctx, ac.backend, n).Replicas {
+		for _, r := range ac.rpc.NodeStatus(ctx, n).Replicas {
 			if r.Company == c.ID {
 				mu.Lock()
 				index = max(index, r.Applied)
@@ -186,7 +186,7 @@ func (ac AdminClient) fetchChecksums(
 	ctx context.Context, node message.NodeID, c message.CompanyID, index, level uint64, observe func(*message.Message) error,
 ) (sums message.Sums, err error) {
 	if level == message.VerifyRoot { // probe first, so that a dead or paused node does not use up the timeout
-		probe, err := ac.backend.Call(ctx, node, message.New(message.TEST), rpc.StatusWait)
+		probe, err := ac.rpc.Call(ctx, node, message.New(message.TEST), rpc.StatusWait)
 		if err != nil || probe.Status != message.Done {
 			return sums, message.Errorf(message.Unavailable, "node %s is unreachable", node)
 		}
@@ -197,7 +197,7 @@ func (ac AdminClient) fetchChecksums(
 	m.Index = index
 	message.Set(m, message.VerifyRequest{Level: level, WaitMS: applyWaitMS})
 	// Start the work. finishTask then polls for its result.
-	reply, err := ac.backend.Call(ctx, node, m, stallTimeout)
+	reply, err := ac.rpc.Call(ctx, node, m, stallTimeout)
 	reply, err = ac.finishTask(ctx, m, reply, err, observe)
 	if err == nil {
 		err = json.Unmarshal(reply.Data, &sums)

@@ -7,41 +7,19 @@ import (
 	"sync/atomic"
 
 	"dmalloc/block"
-	"dmalloc/client/internal/batch"
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/batch"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/memory"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/command/byname"
-	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )
 
-// Backend is what a BatchClient needs of package client.
-type Backend interface {
-	idempotency.Caller
-
-	// The single operations.
-	Malloc(ctx context.Context, size uint64) (message.Allocation, error)
-	Free(ctx context.Context, a message.Addr) error
-	WriteAt(ctx context.Context, p []byte, a message.Addr) error
-	ReadAt(ctx context.Context, p []byte, a message.Addr) error
-
-	// PlaceOf returns where the bytes at an address are stored, as far as the client knows.
-	PlaceOf(a message.Addr) (span.Place, error)
-	// Roomiest returns the company in which to allocate next, other than those in except.
-	Roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool)
-	// Allocate is Do for a request that another company could serve as well. If rpc.IsDefinite is true of its error, the request
-	// has certainly changed nothing, and may be sent to another company.
-	Allocate(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error)
-	// Took and Gave update the client's estimate of a company's free space, after size bytes were allocated or freed there.
-	Took(company message.CompanyID, size uint64)
-	Gave(company message.CompanyID, size uint64)
-}
-
 // BatchClient has the vectored memory operations. client.Heap embeds it.
-type BatchClient struct{ backend Backend }
+type BatchClient struct{ memory *memory.Client }
 
 // New returns a BatchClient. It is for package client.
-func New(b Backend) BatchClient { return BatchClient{b} }
+func New(mc *memory.Client) BatchClient { return BatchClient{mc} }
 
 // Error is the error of a batch in which some elements failed. message.CodeOf returns the code of the first.
 type Error = batch.Error
@@ -60,10 +38,10 @@ type Range struct {
 // refuses it, and leaves it to the client to send the element in another way.
 //
 //   - Element encodes element i and returns its company. The zero Target means that the element cannot be batched.
-//   - Do, if it is set, sends a request instead of Backend.Do.
+//   - Do, if it is set, sends a request instead of the client's own Do.
 //   - Applied receives a run of consecutive changes that were applied, and Gathered receives the result of one read.
 //   - Single performs an element as a single operation, if it could not be batched or its company has skipped it.
-type plan = batch.Plan[Backend]
+type plan = batch.Plan[*memory.Client]
 
 // maxBatchedSize is the largest allocation that goes into a BATCH. A larger one may have to span companies.
 const maxBatchedSize = 1 << 20
@@ -83,7 +61,7 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 
 // MallocHandles is MallocBatch that returns handles. They have no serials until the cluster has message.SerialsFormat.
 func (bc BatchClient) MallocHandles(ctx context.Context, sizes []uint64) ([]message.Handle, error) {
-	b, err := batch.Begin(ctx, bc.backend, len(sizes)) // under an idempotency key, b has a client ID for this batch
+	mc, err := batch.Begin(ctx, bc.memory, len(sizes)) // under an idempotency key, mc has a client ID for this batch
 	if err != nil {
 		return nil, err
 	}
@@ -103,9 +81,9 @@ func (bc BatchClient) MallocHandles(ctx context.Context, sizes []uint64) ([]mess
 			}
 			return batch.Target{Company: company}, nil
 		},
-		Do: func(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
-			reply, err := allocate(ctx, b, company, m)
-			if err == nil && b.Directory().Format() >= message.SerialsFormat {
+		Do: func(ctx context.Context, mc *memory.Client, company message.CompanyID, m *message.Message) (*message.Message, error) {
+			reply, err := allocate(ctx, mc, company, m)
+			if err == nil && mc.Directory().Format() >= message.SerialsFormat {
 				serial = cmp.Or(reply.Token, message.UnstampedSerial(reply.Index))
 			}
 			return reply, err
@@ -118,14 +96,14 @@ func (bc BatchClient) MallocHandles(ctx context.Context, sizes []uint64) ([]mess
 				address += block.Footprint(sizes[i])
 			}
 		},
-		Single: func(ctx context.Context, b Backend, i int) error {
-			a, err := b.Malloc(ctx, sizes[i])
+		Single: func(ctx context.Context, mc *memory.Client, i int) error {
+			a, err := mc.Malloc(ctx, sizes[i], memory.Options{})
 			handles[i] = a.HandleOrAddress()
 			return err
 		},
 	}
 
-	return handles, p.RunWith(ctx, b, func(ctx context.Context) {
+	return handles, p.RunWith(ctx, mc, func(ctx context.Context) {
 		for pending := range slices.Chunk(batch.All(len(sizes)), message.MaxElements) { // pending holds indexes into sizes
 			// Offer the pending elements to one company after another. Each allocates what it can, and skips the rest. The loop
 			// ends in one of three ways:
@@ -143,7 +121,7 @@ func (bc BatchClient) MallocHandles(ctx context.Context, sizes []uint64) ([]mess
 					size += min(sizes[i], maxBatchedSize)
 				}
 
-				company, err = nextCompany(ctx, b, size, tried)
+				company, err = nextCompany(ctx, mc, size, tried)
 				if err != nil {
 					for _, i := range pending {
 						p.Errors[i] = err
@@ -152,10 +130,10 @@ func (bc BatchClient) MallocHandles(ctx context.Context, sizes []uint64) ([]mess
 				} else if company == 0 { // all have been tried
 					break
 				}
-				pending = p.Send(ctx, b, pending) // returns the elements that the company has skipped
+				pending = p.Send(ctx, mc, pending) // returns the elements that the company has skipped
 				tried[company] = true
 			}
-			p.Finish(ctx, b, pending)
+			p.Finish(ctx, mc, pending)
 		}
 	})
 }
@@ -163,11 +141,11 @@ func (bc BatchClient) MallocHandles(ctx context.Context, sizes []uint64) ([]mess
 // nextCompany returns the company in which to allocate size bytes, or 0 if all have been tried. A batch is keyed if it has an
 // idempotency key. Every attempt of a keyed batch must try the same companies in the same order, even if the cluster has grown
 // meanwhile, because only the company that has applied a request recognizes its retry.
-func nextCompany(ctx context.Context, b Backend, size uint64, tried map[message.CompanyID]bool) (message.CompanyID, error) {
-	if b.Key() == nil {
-		company, ok := b.Roomiest(size, tried)
+func nextCompany(ctx context.Context, mc *memory.Client, size uint64, tried map[message.CompanyID]bool) (message.CompanyID, error) {
+	if mc.Key() == nil {
+		company, ok := mc.Roomiest(size, tried)
 		if !ok { // no company has space for everything, so each takes what it can
-			company, _ = b.Roomiest(1, tried)
+			company, _ = mc.Roomiest(1, tried)
 		}
 		return company, nil
 	}
@@ -177,9 +155,7 @@ func nextCompany(ctx context.Context, b Backend, size uint64, tried map[message.
 	if len(tried) == 0 {
 		return 1, nil
 	}
-	count, err := idempotency.Pin(ctx, b, "companies", func() (int, error) {
-		return len(b.Directory().Companies), nil
-	})
+	count, err := idempotency.Pin(ctx, mc.Client, "companies", idempotency.Lookup[int]{Value: len(mc.Directory().Companies)})
 	if next := len(tried) + 1; err == nil && next < count {
 		return message.CompanyID(next), nil
 	}
@@ -188,13 +164,13 @@ func nextCompany(ctx context.Context, b Backend, size uint64, tried map[message.
 
 // allocate sends a BATCH of allocations. If the company is unavailable and cannot have received it, all its elements count as
 // skipped, and go to the next company. A keyed request must stay: an earlier attempt may have been applied there.
-func allocate(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
-	reply, err := b.Allocate(ctx, company, m)
+func allocate(ctx context.Context, mc *memory.Client, company message.CompanyID, m *message.Message) (*message.Message, error) {
+	reply, err := mc.SendBatch(ctx, company, m)
 	if err == nil {
-		b.Took(company, reply.Size)
+		mc.NoteAllocated(company, reply.Size)
 		return reply, nil
 	}
-	mayGoElsewhere := rpc.IsDefinite(err) && ctx.Err() == nil && b.Key() == nil
+	mayGoElsewhere := rpc.IsDefinite(err) && ctx.Err() == nil && mc.Key() == nil
 	if !mayGoElsewhere {
 		return reply, err
 	}
@@ -212,7 +188,7 @@ func allocate(ctx context.Context, b Backend, company message.CompanyID, m *mess
 
 // FreeBatch frees the allocations that start at the given addresses.
 func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) error {
-	b, err := begin(ctx, bc.backend, len(addresses), func(i int) message.Addr { return addresses[i] })
+	mc, err := begin(ctx, bc.memory, len(addresses), func(i int) message.Addr { return addresses[i] })
 	if err != nil {
 		return err
 	}
@@ -221,31 +197,31 @@ func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) e
 		Kind:   message.FREE,
 		Errors: make([]error, len(addresses)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
-			if _, err := b.PlaceOf(addresses[i]); err != nil {
+			if _, err := mc.Locate(addresses[i]); err != nil {
 				return batch.Target{}, err
 			}
 			x.Address = addresses[i]
 			company, _ := addresses[i].Company() // a free goes to the allocation's home, so PlaceOf only validated the address
 			return batch.Target{Company: company}, nil
 		},
-		Do: func(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
-			reply, err := b.Do(ctx, company, m)
+		Do: func(ctx context.Context, mc *memory.Client, company message.CompanyID, m *message.Message) (*message.Message, error) {
+			reply, err := mc.Do(ctx, company, m)
 			if err == nil {
-				b.Gave(company, reply.Size)
+				mc.NoteFreed(company, reply.Size)
 			}
 			return reply, err
 		},
-		Single: func(ctx context.Context, b Backend, i int) error { return b.Free(ctx, addresses[i]) },
+		Single: func(ctx context.Context, mc *memory.Client, i int) error { return mc.Free(ctx, addresses[i]) },
 	}
 	// ByRange puts frees of the same address into successive rounds, so that they are applied in the order given.
-	return p.Run(ctx, b, func() [][]int {
+	return p.Run(ctx, mc, func() [][]int {
 		return batch.ByRange(len(addresses), func(i int) (message.Addr, int) { return addresses[i], 1 })
 	})
 }
 
 // WriteBatch writes the data of each range at its address. It does not keep the data.
 func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
-	b, err := begin(ctx, bc.backend, len(writes), func(i int) message.Addr { return writes[i].Address })
+	mc, err := begin(ctx, bc.memory, len(writes), func(i int) message.Addr { return writes[i].Address })
 	if err != nil {
 		return err
 	}
@@ -255,14 +231,15 @@ func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
 		Errors: make([]error, len(writes)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
 			x.Data = writes[i].Data
-			return place(ctx, b, writes[i], x)
+			return place(ctx, mc, writes[i], x)
 		},
-		Single: func(ctx context.Context, b Backend, i int) error {
-			return b.WriteAt(ctx, writes[i].Data, writes[i].Address)
+		Single: func(ctx context.Context, mc *memory.Client, i int) error {
+			_, err := mc.Write(ctx, writes[i].Data, writes[i].Address)
+			return err
 		},
 	}
 	// ByRange puts overlapping writes into successive rounds, so that they are applied in the order given.
-	return p.Run(ctx, b, func() [][]int {
+	return p.Run(ctx, mc, func() [][]int {
 		return batch.ByRange(len(writes), func(i int) (message.Addr, int) {
 			return writes[i].Address, len(writes[i].Data)
 		})
@@ -271,13 +248,13 @@ func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
 
 // ReadBatch fills the data of each range with the bytes at its address. The reads need not see the same instant.
 func (bc BatchClient) ReadBatch(ctx context.Context, reads []Range) error {
-	_, err := Read(ctx, bc, reads)
+	_, err := bc.read(ctx, reads)
 	return err
 }
 
-// Read is ReadBatch that also counts its batched requests and single reads. It is for package client.
-func Read(ctx context.Context, bc BatchClient, reads []Range) (requests int, _ error) {
-	b, err := begin(ctx, bc.backend, len(reads), func(i int) message.Addr { return reads[i].Address })
+// read is ReadBatch that also counts its batched requests and single reads. It is for package client.
+func (bc BatchClient) read(ctx context.Context, reads []Range) (requests int, _ error) {
+	mc, err := begin(ctx, bc.memory, len(reads), func(i int) message.Addr { return reads[i].Address })
 	if err != nil {
 		return 0, err
 	}
@@ -288,35 +265,35 @@ func Read(ctx context.Context, bc BatchClient, reads []Range) (requests int, _ e
 		Errors: make([]error, len(reads)),
 		Element: func(i int, x *message.Element) (batch.Target, error) {
 			x.Size = uint64(len(reads[i].Data))
-			return place(ctx, b, reads[i], x)
+			return place(ctx, mc, reads[i], x)
 		},
-		Do: func(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
+		Do: func(ctx context.Context, mc *memory.Client, company message.CompanyID, m *message.Message) (*message.Message, error) {
 			sent.Add(1)
-			return b.Do(ctx, company, m)
+			return mc.Do(ctx, company, m)
 		},
 		Gathered: func(i int, g *message.Gathered) bool { // false makes it a single read
 			n := copy(reads[i].Data, g.Data)
 			return n == len(reads[i].Data)
 		},
-		Single: func(ctx context.Context, b Backend, i int) error {
+		Single: func(ctx context.Context, mc *memory.Client, i int) error {
 			sent.Add(1)
-			return b.ReadAt(ctx, reads[i].Data, reads[i].Address)
+			return mc.ReadAt(ctx, reads[i].Data, reads[i].Address)
 		},
 	}
-	err = p.Run(ctx, b, nil) // reads do not conflict, so they need no rounds
+	err = p.Run(ctx, mc, nil) // reads do not conflict, so they need no rounds
 	return int(sent.Load()), err
 }
 
 // begin starts a batch of n addresses. It refreshes the directory once if any is in a company that the client does not know.
-func begin(ctx context.Context, b Backend, n int, address func(i int) message.Addr) (Backend, error) {
-	d := b.Directory()
+func begin(ctx context.Context, mc *memory.Client, n int, address func(i int) message.Addr) (*memory.Client, error) {
+	d := mc.Directory()
 	for i := range n {
 		if company, ok := address(i).Company(); ok && d.Company(company) == nil {
-			rpc.LearnNewestDirectory(ctx, b)
+			mc.LearnNewestDirectory(ctx)
 			break
 		}
 	}
-	return batch.Begin(ctx, b, n)
+	return batch.Begin(ctx, mc, n)
 }
 
 // place sets the address of x, and returns the company that stores the range. For a range that crosses companies it returns the
@@ -324,8 +301,8 @@ func begin(ctx context.Context, b Backend, n int, address func(i int) message.Ad
 //
 // The address in x is the backing address: the one at which that company stores the bytes. It differs from r.Address only in an
 // allocation that spans companies.
-func place(ctx context.Context, b Backend, r Range, x *message.Element) (batch.Target, error) {
-	at, err := b.PlaceOf(r.Address)
+func place(ctx context.Context, mc *memory.Client, r Range, x *message.Element) (batch.Target, error) {
+	at, err := mc.Locate(r.Address)
 	if err != nil {
 		return batch.Target{}, err
 	}

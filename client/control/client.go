@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"
@@ -78,14 +78,14 @@ var _ Launcher = (*Client)(nil)
 
 // New returns a Client. It connects at its first call.
 func New(cfg Config) Client {
-	return Client{cfg: cfg, id: idempotency.NewID(), slots: make(chan struct{}, maxInFlight)}
+	return Client{cfg: cfg, id: rpc.NewID(), slots: make(chan struct{}, maxInFlight)}
 }
 
 // SetPipe makes w the direct route to the launcher, instead of its port.
 func (c *Client) SetPipe(w Way) { c.pipe.Store(&w) }
 
 // SetNodes lets Call relay requests through the nodes when the direct route is missing or fails.
-func (c *Client) SetNodes(n Nodes) { c.relay.Store(&relay{nodes: n}) }
+func (c *Client) SetNodes(n *rpc.Client) { c.relay.Store(&relay{nodes: n}) }
 
 // Call sends m to the launcher and returns its reply. It tries the direct route first, and then relays through the nodes.
 // All copies of m have the same client ID and request number.

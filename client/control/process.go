@@ -3,7 +3,7 @@ package control
 import (
 	"context"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/message"
 )
 
@@ -11,7 +11,7 @@ import (
 func (c *Client) States(ctx context.Context) ([]Node, error) {
 	limit := rpc.StatusWait
 	if r := c.relay.Load(); r != nil {
-		limit += rpc.Slack(r.nodes)
+		limit += r.nodes.Slack()
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -8,22 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
-
-// Nodes is the connection to the cluster's nodes, which a Client needs to relay requests through them.
-type Nodes interface {
-	rpc.Caller
-	// ConnectedNode returns the node that the user connected to, whether or not it is up.
-	ConnectedNode() message.NodeID
-	// Send sends m to a node once and returns immediately. s receives signs of life and the reply, until cancel is called.
-	Send(to message.NodeID, m *message.Message, s transport.Sink) (cancel func())
-	// NodeTimeout returns how long a node may take to give its first sign of life.
-	NodeTimeout(n message.NodeID) time.Duration
-}
 
 // This file delivers requests to the launcher through the nodes. The client does not know whether the cluster has a launcher, so
 // it finds that out by making a pass over all nodes. A pass ends in one of three ways:
@@ -41,7 +30,7 @@ type Nodes interface {
 // relay sends requests to the launcher through the nodes. Only nodes that the launcher started can forward them, and any
 // node may be dead, paused or partitioned, so it tries one after another until the launcher replies.
 type relay struct {
-	nodes        Nodes
+	nodes        *rpc.Client
 	preferred    atomic.Uint32 // 1 + the node that relayed the last request; 0 means the user's node
 	noLauncherAt atomic.Int64  // when all nodes last reported that they have no launcher, in Unix nanoseconds
 }
@@ -246,7 +235,7 @@ func expiredError(ctx context.Context, m *message.Message, last error) error {
 // candidates lists the nodes to try, starting with the one that relayed the last request. A node that the request kills,
 // pauses or removes comes last, because it may be unable to return the reply.
 func (r *relay) candidates(m *message.Message) []message.NodeID {
-	first := r.nodes.ConnectedNode()
+	first := r.nodes.Config.Home
 	if best := r.preferred.Load(); best != 0 {
 		first = message.NodeID(best - 1)
 	}
@@ -283,7 +272,7 @@ func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.M
 		}
 	}
 	sink := transport.Funcs(onAlive, onReply)
-	cancel := r.nodes.Send(to, &request, sink)
+	cancel := r.send(to, &request, sink)
 	defer cancel()
 
 	begin := time.Now()
@@ -307,7 +296,7 @@ func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.M
 			}
 			if time.Since(begin) >= resendAfter { // the reply may be lost; the launcher deduplicates the copies
 				resendAfter *= 2
-				cancelCopy := r.nodes.Send(to, &request, sink)
+				cancelCopy := r.send(to, &request, sink)
 				defer cancelCopy()
 			}
 			timer.Reset(probeInterval)
@@ -315,4 +304,11 @@ func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.M
 			return nil, ctx.Err()
 		}
 	}
+}
+
+// send sends m to a node once and returns immediately. s receives signs of life and the reply, until cancel is called.
+func (r *relay) send(to message.NodeID, m *message.Message, s transport.Sink) (cancel func()) {
+	carrier := r.nodes.Config.Carrier
+	id := carrier.Ask(to, m, s, 0)
+	return func() { carrier.Forget(id) }
 }

@@ -16,7 +16,7 @@ import (
 	"dmalloc/message"
 )
 
-// fakeCarrier is a client.Carrier whose nodes relay requests to a fake launcher, or fail to.
+// fakeCarrier is a rpc.Carrier whose nodes relay requests to a fake launcher, or fail to.
 type fakeCarrier struct {
 	behavior map[message.NodeID]string // "" relays; otherwise silent, gone, alone (no launcher), stuck or loses
 	opened   time.Time                 // until then, all nodes refuse every request
@@ -80,10 +80,7 @@ func (p *fakeCarrier) takeAsked() string {
 func newRelayed(t *testing.T, behavior map[message.NodeID]string) (*client.Control, *fakeCarrier) {
 	t.Helper()
 	p := &fakeCarrier{behavior: behavior}
-	h, err := client.New(client.Config{Carrier: p, Home: 1, Attempt: time.Millisecond, Directory: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 4, Replicas: 3, Memory: 1 << 20, RegisterReplicas: 3}, nil)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	h := client.New(client.Config{Carrier: p, Home: 1, Attempt: time.Millisecond, Directory: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 4, Replicas: 3, Memory: 1 << 20, RegisterReplicas: 3}, nil)})
 	c := client.NewControl("", client.Options{})
 	c.SetNodes(h)
 	return c, p

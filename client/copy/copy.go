@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/offline"
 	"dmalloc/internal/sys/wait"

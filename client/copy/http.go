@@ -18,7 +18,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/documents"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/sys/deadpeer"
 	"dmalloc/message"

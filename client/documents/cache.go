@@ -5,9 +5,9 @@ import (
 	"cmp"
 	"context"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/documents/paging"
 	"dmalloc/message"
 )
@@ -135,7 +135,7 @@ func (d *CachedDocument) RecordRefusal(ctx context.Context, why paging.Refusal) 
 	if err := scope.Refuse(ctx); err != nil {
 		return why, err
 	}
-	return idempotency.Pin(ctx, d.store, refusalLabel, func() (paging.Refusal, error) { return why, nil })
+	return idempotency.Pin(ctx, d.store.Client, refusalLabel, idempotency.Lookup[paging.Refusal]{Value: why})
 }
 
 // RecordedRefusal returns the reason that RecordRefusal has stored, if there is one.
@@ -146,7 +146,7 @@ func (d *CachedDocument) RecordedRefusal(ctx context.Context) (why paging.Refusa
 	if d.store.Key() == nil {
 		return why, false, nil
 	}
-	return idempotency.Recall[paging.Refusal](ctx, d.store, refusalLabel)
+	return idempotency.Recall[paging.Refusal](ctx, d.store.Client, refusalLabel)
 }
 
 // Abandon makes sure that no attempt under this idempotency key changes the document from now on. If an earlier one has, it

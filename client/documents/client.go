@@ -1,11 +1,6 @@
 package documents
 
-import (
-	"dmalloc/client/internal/feed"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/message"
-)
+import "dmalloc/internal/client/kv"
 
 // DocumentClient has the methods for documents and their namespaces. client.Heap embeds it.
 type DocumentClient struct {
@@ -13,22 +8,9 @@ type DocumentClient struct {
 	feed  *changeFeed
 }
 
-// Transport is what the change feed needs for long polls, which go to one replica and bypass the client's retries.
-type Transport = feed.Transport
-
-// Config configures the change feed of a DocumentClient.
-type Config struct {
-	Transport Transport
-	Leaders   *rpc.LeaderCache // shared with the client's requests
-	Pager     DocumentPager    // may be nil
-	Home      message.NodeID   // the user's node
-	HomeFirst bool             // poll Home first if it has a replica
-	InNode    bool             // the client runs in a node, which reports the client's watchers itself
-}
-
-// New returns a DocumentClient that works through store. It is for package client, and sends nothing.
-func New(store *kv.Store, cfg Config) DocumentClient {
-	return DocumentClient{store, newChangeFeed(store, cfg)}
+// New returns a DocumentClient that works through store. pager may be nil. It is for package client, and sends nothing.
+func New(store *kv.Store, pager DocumentPager) DocumentClient {
+	return DocumentClient{store, newChangeFeed(store, pager)}
 }
 
 // Derive returns a DocumentClient that works through store and shares the change feed of from. It is for package client.

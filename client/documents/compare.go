@@ -5,8 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/scope"
 	"dmalloc/message"
 )
 

@@ -3,11 +3,11 @@ package documents
 import (
 	"context"
 
-	"dmalloc/client/internal/broker"
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/scope"
-	"dmalloc/client/proofs"
+	"dmalloc/internal/client/broker"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/paging"
 	"dmalloc/message"
@@ -23,7 +23,7 @@ import (
 const maxPinnedReport = 16 << 10
 
 func (cf *changeFeed) broker() broker.Client {
-	return broker.Client{Caller: cf.store, Leaders: cf.cfg.Leaders}
+	return broker.Client{RPC: cf.store.Client}
 }
 
 // loadThrough reads a document. If its namespace has a custom pager and the document is not cached, it first has the pager supply
@@ -39,7 +39,7 @@ func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Valu
 
 	// One request to the broker may not be enough, because the pager can evict the document before the next read. A read of a
 	// snapshot does not ask the pager, which could only add the document to the present state.
-	pagerMayHaveIt := x.Pager.IsCustom() && kv.SnapshotOf(ctx) == nil
+	pagerMayHaveIt := x.Pager.IsCustom() && scope.Snapshot(ctx) == nil
 	for pagerMayHaveIt {
 		value, stored, err := load(plain, dc.store, x)
 		if err != nil {
@@ -68,8 +68,8 @@ func (dc *DocumentClient) write(
 	for {
 		var custom *location // set if the write must go through a custom pager
 		err = withDocument(ctx, dc.store, name, func(x *location) error {
-			if kv.SnapshotOf(ctx) != nil {
-				return kv.ErrSnapshot
+			if scope.Snapshot(ctx) != nil {
+				return scope.ErrSnapshot
 			}
 			if x.Pager.IsCustom() && !dc.store.InTx(ctx) {
 				// Call paged outside withDocument, which may run this callback again after a refusal. The pager would take the
@@ -148,31 +148,31 @@ func (dc *DocumentClient) submit(
 	q := paging.Request{
 		Namespace: x.Name,
 		Document:  x.id,
-		ID:        idempotency.NewID(),
+		ID:        rpc.NewID(),
 		Kind:      kind,
 		IfVersion: ifVersion,
-		Receipt:   proofs.Requested(ctx),
+		Receipt:   rpc.WantsReceipts(ctx),
 		Body:      body,
 	}
 
 	// Under an idempotency key, look for an outcome that an earlier attempt has pinned. st then works under a key that is derived
 	// from the caller's. That key's ID is the same in all attempts, so it replaces the random q.ID, and lets every broker
 	// recognize the write. If the caller has no key, st is dc.store, and the random ID stays.
-	st := idempotency.Subkey(dc.store, "pager")
+	st := dc.store.Subkey("pager")
 	keyed := st.Key() != nil
 	q.First = !keyed // tells the broker that no other request has had this ID
 	found := false
 	if keyed {
 		q.ID = st.Key().ID
-		out, found, err = idempotency.Recall[submitted](ctx, st, idempotency.ResultLabel)
+		out, found, err = idempotency.EarlierResult[submitted](ctx, st.Client)
 		out.Repeated = found && err == nil
 	}
 
-	// If no outcome was pinned, ask the broker. PinResult always calls the function, and Ask never returns a nil reply, so reply
+	// If no outcome was pinned, ask the broker. StoreResult always calls the function, and Ask never returns a nil reply, so reply
 	// is set even after an error.
 	if !found && err == nil {
 		var reply *paging.Reply
-		out, err = idempotency.PinResult(ctx, st, func() (pinned submitted, err error) {
+		out, err = idempotency.StoreResult(ctx, st.Client, func() (pinned submitted, err error) {
 			reply, err = dc.feed.broker().Ask(ctx, message.PagerWrite, q)
 			pinned = submitted{
 				Edited:   Edited{Rev: reply.Rev, Hash: reply.Hash, Repeated: reply.Repeated},
@@ -185,6 +185,6 @@ func (dc *DocumentClient) submit(
 		})
 		out.Report = reply.Body // this attempt has the report even if it was too large to pin
 	}
-	proofs.Adopt(ctx, out.Receipts) // the broker made the change, so pass its receipts on to the caller
+	rpc.AdoptReceipts(ctx, out.Receipts) // the broker made the change, so pass its receipts on to the caller
 	return out, err
 }

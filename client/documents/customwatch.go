@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"dmalloc/client/internal/broker"
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/broker"
+	"dmalloc/internal/client/kv"
 )
 
 // customWatches is the DocumentPager for namespaces with a custom pager. It tells the broker which documents are watched, and the

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"slices"
 
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/paging"
 	"dmalloc/message"

@@ -9,9 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/feed"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/feed"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/core/documents/watch"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -48,7 +47,6 @@ const (
 // While there are no watchers, changeFeed has no goroutines and sends nothing.
 type changeFeed struct {
 	store  *kv.Store
-	cfg    Config
 	source feed.Source // sends the long polls, to one owner after another
 
 	mu               sync.Mutex // guards the fields below
@@ -77,28 +75,21 @@ type poller struct {
 	lastReply        time.Time      // when an owner last answered a poll
 }
 
-func newChangeFeed(st *kv.Store, cfg Config) *changeFeed {
+func newChangeFeed(st *kv.Store, pager DocumentPager) *changeFeed {
 	cf := &changeFeed{
 		store:      st,
-		cfg:        cfg,
 		watchers:   map[*watch.Watcher]bool{},
 		namespaces: map[string]string{},
 		pollers:    map[message.CompanyID]*poller{},
 	}
-	cf.source = feed.Source{
-		Caller:    st,
-		Transport: cfg.Transport,
-		Leaders:   cfg.Leaders,
-		Home:      cfg.Home,
-		HomeFirst: cfg.HomeFirst,
-	}
+	cf.source = feed.Source{Client: st.Client}
 	cf.custom = customWatches{feed: cf, sessions: map[string]*customSession{}}
 	cf.pagers = pagerNotifier{
 		pagers:   []DocumentPager{mirrorPager{cf}, &cf.custom},
 		watchers: map[string]int{},
 	}
-	if cfg.Pager != nil {
-		cf.pagers.pagers = append(cf.pagers.pagers, cfg.Pager)
+	if pager != nil {
+		cf.pagers.pagers = append(cf.pagers.pagers, pager)
 	}
 	return cf
 }
@@ -168,7 +159,7 @@ func (cf *changeFeed) startPollers() {
 		}
 		p := &poller{feed: cf, id: id, lastReply: time.Now()}
 		p.ctx, p.cancel = context.WithCancel(context.Background())
-		p.unreachableTimer = time.AfterFunc(feed.UnreachableTimeout+rpc.Slack(p.feed.store), p.reportUnreachable)
+		p.unreachableTimer = time.AfterFunc(feed.UnreachableTimeout+p.feed.store.Slack(), p.reportUnreachable)
 		cf.pollers[id] = p
 		p.tasks.Go(p.run)
 	}
@@ -284,7 +275,7 @@ func (p *poller) run() {
 		if err != nil {
 			return err
 		}
-		p.unreachableTimer.Reset(feed.UnreachableTimeout + rpc.Slack(p.feed.store))
+		p.unreachableTimer.Reset(feed.UnreachableTimeout + p.feed.store.Slack())
 		p.updateBoard(func(b *watch.Board) {
 			p.lastReply = time.Now()
 			b.SetUnreachable(p.id, false, 0)
@@ -411,7 +402,7 @@ func (e movedError) Error() string { return "the document has moved to company "
 // readContext returns the context for one read. Its timeout counts from the last progress, because a large document would otherwise
 // be requested again and again over a slow link, and never arrive.
 func (p *poller) readContext() (context.Context, context.CancelFunc) {
-	return wait.WithIdleTimeout(p.ctx, readTimeout+rpc.Slack(p.feed.store))
+	return wait.WithIdleTimeout(p.ctx, readTimeout+p.feed.store.Slack())
 }
 
 // readOne reads one document, and returns its state and the log index at which it was read.

@@ -6,8 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/internal/feed"
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/feed"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/rpctest"
 	"dmalloc/internal/core/documents/watch"
 	"dmalloc/message"
 )
@@ -30,26 +31,20 @@ func TestReadFromAnotherTermIsIgnored(t *testing.T) {
 	}
 }
 
-// unchangedAt is a company that reports no change as of a log index.
-type unchangedAt struct {
-	kv.Host
-	index uint64
-}
-
-func (unchangedAt) Directory() *message.Directory { return &message.Directory{} }
-
-func (h unchangedAt) Do(_ context.Context, _ message.CompanyID, m *message.Message) (*message.Message, error) {
-	a := m.Answer(message.Done, "")
-	a.Index = h.index
-	return a, nil
+// unchangedAt returns the store of a company that reports no change as of a log index.
+func unchangedAt(index uint64) *kv.Store {
+	return kv.New(rpctest.New(rpctest.Directory(), func(_ context.Context, _ message.NodeID, m *message.Message) (*message.Message, error) {
+		a := m.Answer(message.Done, "")
+		a.Index = index
+		return a, nil
+	}))
 }
 
 // During a restore, the feed may come from the new generation while the old one still answers reads.
 func TestRevalidationBacksOffBehindTheFeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for index, want := range map[uint64]time.Duration{99: feed.MinBackoff, 100: 0} {
-			cf, w := &changeFeed{store: &kv.Store{Host: unchangedAt{index: index}}}, new(DocumentWatch)
-			cf.store.InitRoutes()
+			cf, w := &changeFeed{store: unchangedAt(index)}, new(DocumentWatch)
 			cf.board.Join(&w.watcher, []watch.Seen{{Company: 1, Key: "namespace/d", Name: "n/d"}})
 			cf.board.Begin(1, 100)
 			cf.board.Next(&w.watcher)

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/sys/wait"
@@ -31,70 +31,68 @@ const (
 	notePending = 2 // some edits have not reached the other service
 )
 
-// Mirror updates a mirrored document and its sync note in one transaction. do gets nil for a document or note that does not
-// exist, and returns nil to delete one. pending means that some edits have not reached the other service. do may run several
-// times.
+// Mirror updates a mirrored document and its sync note in the transaction of ctx.
+// do gets nil for a document or note that does not
+// exist, and returns nil to delete one. pending means that some edits have not reached the other service.
 func Mirror(
 	ctx context.Context,
 	st *kv.Store,
 	name string,
 	do func(d *document.Document, note []byte) (next *document.Document, nextNote []byte, pending bool, err error),
 ) error {
-	return st.Atomically(ctx, func(ctx context.Context) error {
-		tx := st.Tx(ctx)
-		return withDocument(ctx, st, name, func(x *location) error {
-			if err := x.CheckDirectWrite(); err != nil { // the pager has changed, and the mirror is about to stop
-				return err
-			}
+	tx := st.Tx(ctx)
+	return withDocument(ctx, st, name, func(x *location) error {
+		if err := x.CheckDirectWrite(); err != nil { // the pager has changed, and the mirror is about to stop
+			return err
+		}
 
-			// Read the document and its note.
-			current, stored, err := load(ctx, st, x)
+		// Read the document and its note.
+		current, stored, err := load(ctx, st, x)
+		if err != nil {
+			return err
+		}
+		var d *document.Document
+		if stored != nil {
+			d = &stored.Document
+		} else {
+			current.Data = nil
+		}
+		key := noteKey(x)
+		note, err := tx.ReadKey(x.company, key)
+		if err != nil {
+			return err
+		}
+
+		next, nextNote, pending, err := do(d, note.Data)
+		if err != nil {
+			return err
+		}
+
+		// Write the document, if it has changed.
+		switch {
+		case next == nil && d != nil:
+			tx.DropKey(x.company, x.key)
+		case next != nil && next != d: // do returns d itself to leave it unchanged
+			value, err := document.Put(current.Data, next)
 			if err != nil {
 				return err
 			}
-			var d *document.Document
-			if stored != nil {
-				d = &stored.Document
-			} else {
-				current.Data = nil
-			}
-			key := noteKey(x)
-			note, err := tx.ReadKey(x.company, key)
-			if err != nil {
-				return err
-			}
+			tx.SetKey(x.company, x.key, value, documentType)
+		}
 
-			next, nextNote, pending, err := do(d, note.Data)
-			if err != nil {
-				return err
+		// Write the note, if it has changed.
+		kind := uint64(noteSynced)
+		if pending {
+			kind = notePending
+		}
+		if nextNote == nil {
+			if note.Version != 0 {
+				tx.DropKey(x.company, key)
 			}
-
-			// Write the document, if it has changed.
-			switch {
-			case next == nil && d != nil:
-				tx.DropKey(x.company, x.key)
-			case next != nil && next != d: // do returns d itself to leave it unchanged
-				value, err := document.Put(current.Data, next)
-				if err != nil {
-					return err
-				}
-				tx.SetKey(x.company, x.key, value, documentType)
-			}
-
-			// Write the note, if it has changed.
-			kind := uint64(noteSynced)
-			if pending {
-				kind = notePending
-			}
-			if nextNote == nil {
-				if note.Version != 0 {
-					tx.DropKey(x.company, key)
-				}
-			} else if kind != note.Kind || !bytes.Equal(nextNote, note.Data) {
-				tx.SetKey(x.company, key, nextNote, kind)
-			}
-			return nil
-		})
+		} else if kind != note.Kind || !bytes.Equal(nextNote, note.Data) {
+			tx.SetKey(x.company, key, nextNote, kind)
+		}
+		return nil
 	})
 }
 

@@ -5,9 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
@@ -89,7 +88,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	wasCustom := old != nil && old.Pager.IsCustom()
 	nodesMustKnow := p.Kind == message.PagerLive || slots.HasMarkers(&p) || wasCustom
 	if nodesMustKnow {
-		rpc.PublishDirectory(ctx, st)
+		st.PublishDirectory(ctx)
 	}
 
 	// Step 3. If the new pager has markers, set them. Otherwise there should be none, but those of the old pager can have come

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"dmalloc/client/internal/rpc"
 	"dmalloc/message"
 )
 
@@ -67,7 +66,7 @@ func (s mirrorPager) Unwatch(string) {} // the leader itself forgets documents t
 
 // seek asks the leader to fetch mirrored documents. If that fails, the next listing of the namespace finds them.
 func (p *poller) seek(keys [][]byte) {
-	ctx, cancel := rpc.WithTimeout(p.ctx, p.feed.store, readTimeout)
+	ctx, cancel := p.feed.store.WithTimeout(p.ctx, readTimeout)
 	defer cancel()
 	for batch := range slices.Chunk(keys, maxReadBatch) {
 		m := message.New(message.SEEK)

@@ -12,8 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/watch"
@@ -120,7 +119,7 @@ type DocumentWatch struct {
 
 // OpenDocuments starts to watch documents. The caller must call Close.
 func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*DocumentWatch, error) {
-	if dc.store.InTx(ctx) || kv.SnapshotOf(ctx) != nil {
+	if dc.store.InTx(ctx) || scope.Snapshot(ctx) != nil {
 		return nil, message.Errorf(message.InvalidArgument, "documents cannot be watched in a transaction or a snapshot")
 	}
 	if len(seen) == 0 || len(seen) > MaxWatched {
@@ -472,7 +471,7 @@ func (dc *DocumentClient) ListWatchers(ctx context.Context, name string) (all []
 	wg.Wait()
 
 	slices.SortFunc(all, func(a, b DocumentWatchers) int { return int(*a.Node) - int(*b.Node) })
-	if !dc.feed.cfg.InNode { // a node's own client was counted above
+	if !dc.store.Config.InNode { // a node's own client was counted above
 		for _, w := range dc.Watched() {
 			if w.Name == name {
 				all = append(all, DocumentWatchers{Watchers: w.Watchers, Rev: w.Rev, Fresh: w.Fresh})

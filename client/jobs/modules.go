@@ -8,31 +8,22 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/client/registers"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/message"
 )
 
-// Backend is what jobs need from the client.
-type Backend interface {
-	idempotency.Caller
-	// ReadModulePiece and WriteModulePiece access a register of message.JobSpace.
-	ReadModulePiece(ctx context.Context, id message.RegisterID) ([]byte, error)
-	WriteModulePiece(ctx context.Context, id message.RegisterID, piece []byte) error
-	// FirstNode returns the node to try first if any node may answer.
-	FirstNode() message.NodeID
-	// LastHeard returns when a node last sent anything.
-	LastHeard(n message.NodeID) time.Time
+// JobClient holds the job methods of client.Heap.
+type JobClient struct {
+	rpc       *rpc.Client
+	registers registers.RegisterClient // stores the modules, without an idempotency key
 }
 
-// JobClient holds the job methods of client.Heap.
-type JobClient struct{ b Backend }
-
-// New returns a JobClient that sends through b.
-func New(b Backend) JobClient { return JobClient{b} }
+// New returns a JobClient that sends through cl. rc is that of the long-lived client.
+func New(cl *rpc.Client, rc registers.RegisterClient) JobClient { return JobClient{cl, rc} }
 
 // pieceSize is how many bytes of a module one register of message.JobSpace holds.
 const pieceSize = 512 << 10 // bytes
@@ -58,14 +49,14 @@ func (jc JobClient) AddJob(ctx context.Context, name string, module []byte) (mes
 			message.SizeText(uint64(len(module))), message.SizeText(message.MaxJobModule))
 	}
 
-	add := func(b Backend) (message.Job, error) {
-		return New(b).addJob(ctx, name, module)
+	add := func(cl *rpc.Client) (message.Job, error) {
+		return New(cl, jc.registers).addJob(ctx, name, module)
 	}
-	resume := func(_ Backend, data []byte) (job message.Job, err error) { // an earlier attempt has committed the entry in data
+	resume := func(_ *rpc.Client, data []byte) (job message.Job, err error) { // an earlier attempt has committed the entry in data
 		err = json.Unmarshal(data, &job)
 		return job, err
 	}
-	return idempotency.Decide(ctx, jc.b, message.JOBADD, add, resume)
+	return idempotency.Decide(ctx, jc.rpc, message.JOBADD, add, resume)
 }
 
 // addJob writes the module's pieces, commits its entry to the directory, and then deletes the pieces of the module that it replaces.
@@ -79,14 +70,14 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 	}
 	for i := range pieceCount(job.Size) {
 		piece := module[i*pieceSize : min((i+1)*pieceSize, len(module))]
-		if err := jc.b.WriteModulePiece(ctx, pieceRegister(sum, job.Generation, i), piece); err != nil {
+		if err := jc.writePiece(ctx, pieceRegister(sum, job.Generation, i), piece); err != nil {
 			return message.Job{}, fmt.Errorf("add job %s: %w", name, err)
 		}
 	}
 
-	rpc.CurrentDirectory(ctx, jc.b) // updates the cached directory
+	jc.rpc.CurrentDirectory(ctx) // updates the cached directory
 	old := jc.cachedJob(name)
-	if err := rpc.Change(ctx, jc.b, message.JOBADD, job); err != nil {
+	if err := jc.rpc.Change(ctx, message.JOBADD, job); err != nil {
 		switch message.CodeOf(err) {
 		case message.Aborted: // another attempt with the same idempotency key has committed its own copy, so this one is not needed
 			jc.deletePieces(ctx, job)
@@ -97,7 +88,7 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 		return message.Job{}, err
 	}
 
-	jc.b.Refresh(ctx) // so that the cached directory has the new entry
+	jc.rpc.Refresh(ctx) // so that the cached directory has the new entry
 	if old != nil {
 		jc.deletePieces(ctx, *old)
 	}
@@ -106,21 +97,21 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 
 // DropJob removes the module of a name. NoSuchJob means that there is none.
 func (jc JobClient) DropJob(ctx context.Context, name string) error {
-	return idempotency.Once(ctx, jc.b, message.JOBDROP, func(b Backend) error { return New(b).dropJob(ctx, name) })
+	return idempotency.Once(ctx, jc.rpc, message.JOBDROP, func(cl *rpc.Client) error { return New(cl, jc.registers).dropJob(ctx, name) })
 }
 
 // dropJob removes the module's entry from the directory, and then deletes its pieces.
 func (jc JobClient) dropJob(ctx context.Context, name string) error {
-	rpc.CurrentDirectory(ctx, jc.b) // updates the cached directory
+	jc.rpc.CurrentDirectory(ctx) // updates the cached directory
 	old := jc.cachedJob(name)
 
 	m := message.New(message.JOBDROP)
 	m.Data = []byte(name)
-	if err := jc.b.Commit(ctx, m); err != nil {
+	if err := jc.rpc.ChangeDirectory(ctx, m); err != nil {
 		return err
 	}
 
-	jc.b.Refresh(ctx)
+	jc.rpc.Refresh(ctx)
 	if old != nil {
 		jc.deletePieces(ctx, *old)
 	}
@@ -131,7 +122,7 @@ func (jc JobClient) dropJob(ctx context.Context, name string) error {
 // remove leftover pieces.
 func (jc JobClient) deletePieces(ctx context.Context, job message.Job) {
 	for _, id := range Pieces(job) {
-		_ = jc.b.WriteModulePiece(ctx, id, nil)
+		_ = jc.writePiece(ctx, id, nil)
 	}
 }
 
@@ -149,7 +140,7 @@ func Pieces(job message.Job) (all []message.RegisterID) {
 
 // Jobs lists the modules by name. The built-in jobs count, grep, sha256 and sum always exist and are not listed.
 func (jc JobClient) Jobs(ctx context.Context) ([]message.Job, error) {
-	d, err := rpc.ListDirectory(ctx, jc.b) // reads the current directory, because a node's copy may still list a removed job
+	d, err := jc.rpc.ListDirectory(ctx) // reads the current directory, because a node's copy may still list a removed job
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +152,7 @@ func Find(ctx context.Context, jc JobClient, name string) (message.Job, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Job{}, err
 	}
-	rpc.CurrentDirectory(ctx, jc.b) // a cached directory may still have a module that was replaced or removed
+	jc.rpc.CurrentDirectory(ctx) // a cached directory may still have a module that was replaced or removed
 	if j := jc.cachedJob(name); j != nil {
 		return *j, nil
 	}
@@ -174,7 +165,7 @@ func Find(ctx context.Context, jc JobClient, name string) (message.Job, error) {
 
 // cachedJob returns the entry for a module in the cached directory, or nil.
 func (jc JobClient) cachedJob(name string) *message.Job {
-	jobs := jc.b.Directory().Jobs
+	jobs := jc.rpc.Directory().Jobs
 	for i := range jobs {
 		if jobs[i].Name == name {
 			return &jobs[i]
@@ -204,7 +195,7 @@ func Module(ctx context.Context, jc JobClient, job message.Job) ([]byte, error) 
 
 	module := make([]byte, 0, job.Size)
 	for i := range pieceCount(job.Size) {
-		piece, err := jc.b.ReadModulePiece(ctx, pieceRegister(sum, job.Generation, i))
+		piece, err := jc.readPiece(ctx, pieceRegister(sum, job.Generation, i))
 		if err != nil {
 			return nil, fmt.Errorf("load the module of job %s: %w", job.Name, err)
 		}

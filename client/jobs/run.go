@@ -7,9 +7,9 @@ import (
 	"errors"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -43,7 +43,7 @@ func referencesOf(ctx context.Context, inputs []message.JobAddress) (all []messa
 // written anything, the job runs again on another node. If it dies later, RunJob returns Unavailable, and some of the job's
 // writes may have happened. The same is true after Timeout.
 func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error) {
-	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(jc.b, "running a job")); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(jc.rpc, "running a job")); err != nil {
 		return message.JobResult{}, err
 	}
 	var out message.JobResult
@@ -65,15 +65,15 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 	//	no reply, and ctx has ended                               Timeout
 	//	no reply to a permission that may have arrived            Unavailable, because the job may have written
 	//	no reply otherwise                                        next node, until MaxJobLost nodes have fallen silent
-	d := jc.b.Directory()
-	order := d.From(jc.b.FirstNode()) // all nodes, starting with that one; those that get a second try are appended
+	d := jc.rpc.Directory()
+	order := d.From(jc.rpc.FirstNode()) // all nodes, starting with that one; those that get a second try are appended
 	firstTries := len(order)
 	lost := 0 // the nodes that stopped responding after they may have received the job
 	var lastErr error
 	for i := 0; i < len(order); i++ {
 		n := order[i].ID
-		if time.Since(jc.b.LastHeard(n)) > time.Second { // probe first: a dead node would use up the job's whole timeout
-			if _, err := jc.b.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil {
+		if time.Since(jc.rpc.LastHeard(n)) > time.Second { // probe first: a dead node would use up the job's whole timeout
+			if _, err := jc.rpc.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil {
 				lastErr = err
 				continue
 			}
@@ -165,7 +165,7 @@ func (jc JobClient) callWithGrace(ctx context.Context, to message.NodeID, m *mes
 	})
 	defer stop()
 
-	reply, err := jc.b.Call(extended, to, m, runTimeout)
+	reply, err := jc.rpc.Call(extended, to, m, runTimeout)
 	dataUnavailable := err == nil && reply.Status == message.Unavailable
 	if ctx.Err() != nil && !dataUnavailable {
 		return nil, ctx.Err()

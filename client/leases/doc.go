@@ -2,7 +2,7 @@
 // the methods of [LeaseClient] on a client.Heap.
 //
 // The lease belongs to the user's node (the holder), not to the client. LEASE, RELEASE and SYNC go only to the holder, which
-// forwards them to the company's leader. The client remembers each lease in a [Cache], and its request path (client/holder.go)
+// forwards them to the company's leader. The client remembers each lease in a [Cache], and its request path (internal/client/rpc/holder.go)
 // sends reads and writes inside a cached lease to the holder first.
 //
 // The cache is only a routing hint. The holder and the leader decide who may answer, so a stale entry costs a redirect and

@@ -10,44 +10,19 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/memory"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )
 
-// Backend is what leases need from the client.
-type Backend interface {
-	rpc.Caller
-	// LeaseCache returns the cache that the client's request path consults.
-	LeaseCache() *Cache
-	// Holder returns the node that holds leases for this client.
-	Holder() message.NodeID
-	// AskHolder is Do for a message that only the holder may answer.
-	AskHolder(ctx context.Context, holder message.NodeID, c message.CompanyID, m *message.Message) (*message.Message, error)
-	// Access addresses m to the block that holds a, and calls send. It calls send again if the reply says that the block is elsewhere.
-	Access(
-		ctx context.Context,
-		a message.Addr,
-		m *message.Message,
-		send func(context.Context, message.CompanyID, *message.Message) (*message.Message, error),
-	) (*message.Message, error)
-	// Locate returns where a is stored, according to the cached block lists.
-	Locate(ctx context.Context, a message.Addr) (span.Place, error)
-	// ForgetBlocks drops the cached block list that contains a.
-	ForgetBlocks(a message.Addr)
-	// Lookup is the method of client.Heap.
-	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
-	// TransferWindow returns how many requests of one call may be in flight.
-	TransferWindow() int
-}
-
 // LeaseClient holds the lease methods of client.Heap.
-type LeaseClient struct{ b Backend }
+type LeaseClient struct{ memory *memory.Client }
 
-// New returns a LeaseClient that sends through b.
-func New(b Backend) LeaseClient { return LeaseClient{b} }
+// New returns a LeaseClient that sends through mc.
+func New(mc *memory.Client) LeaseClient { return LeaseClient{mc} }
 
 // Lease makes the user's node lease the pages of the block that contains a. The node then serves reads of these pages from its
 // own memory, and this client sends its requests for them to that node first.
@@ -75,9 +50,9 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 	var sentAt time.Time // of the last attempt; the client counts the lease from then, so that it never overestimates its length
 	send := func(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 		sentAt = time.Now()
-		return lc.b.AskHolder(ctx, lc.b.Holder(), c, m)
+		return lc.memory.AskHolder(ctx, lc.memory.Holder(), c, m)
 	}
-	answer, err := lc.b.Access(ctx, a, m, send)
+	answer, err := lc.memory.AccessAt(ctx, a, m, send)
 	if err != nil {
 		return message.Lease{}, err
 	}
@@ -87,7 +62,7 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 		return l, err
 	}
 	until := sentAt.Add(time.Duration(l.LengthMS) * time.Millisecond)
-	lc.b.LeaseCache().Add(Held{Lease: l, Node: l.Holder, Until: until}, time.Now())
+	lc.memory.Leases.Add(rpc.HeldLease{Lease: l, Node: l.Holder, Until: until}, time.Now())
 	return l, nil
 }
 
@@ -120,9 +95,9 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	//   - The first assumes that the page is stored at a itself, which is what Locate returns without a block list. That is
 	//     right unless a is in a later block of a spanning allocation.
 	//   - If the holder has no lease there, the second asks the cluster where the page is stored, and releases that address.
-	holder := lc.b.Holder()
-	lc.b.ForgetBlocks(a)
-	p, err := lc.b.Locate(ctx, a)
+	holder := lc.memory.Holder()
+	lc.memory.ForgetSpan(a)
+	p, err := lc.memory.Find(ctx, a)
 	if err != nil {
 		return message.Lease{}, err
 	}
@@ -139,7 +114,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	case err != nil:
 		return message.Lease{}, err
 	case answer.Status == message.Fenced && answer.Token == 0: // no lease was released, or the reply would have its token
-		return message.Lease{}, errNoLease(lc.b.Holder(), a, answer)
+		return message.Lease{}, errNoLease(lc.memory.Holder(), a, answer)
 	case answer.Status != message.Done && answer.Status != message.Fenced:
 		return message.Lease{}, answer.Err()
 	}
@@ -148,7 +123,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	if err != nil {
 		return l, err
 	}
-	lc.b.LeaseCache().Remove(Held{Lease: l})
+	lc.memory.Leases.Remove(rpc.HeldLease{Lease: l})
 	if answer.Status == message.Fenced {
 		return l, message.Errorf(message.Fenced, "the lease was released, but cached writes in these ranges may have been lost, "+
 			"because a lease ended or the node crashed: %s", lostRanges(answer))
@@ -160,13 +135,13 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 func (lc LeaseClient) release(ctx context.Context, holder message.NodeID, p span.Place) (*message.Message, error) {
 	m := message.New(message.RELEASE)
 	m.Address = p.Backing
-	return lc.b.AskHolder(ctx, holder, p.Company, m)
+	return lc.memory.AskHolder(ctx, holder, p.Company, m)
 }
 
 // errNoLease is the error of a Release that found no lease. It lists the leases that the node does have.
 func errNoLease(holder message.NodeID, a message.Addr, answer *message.Message) error {
 	text := fmt.Sprintf("node %s has no lease on the page at %s", holder, a)
-	if has := DecodeList(answer.Data); len(has) > 0 {
+	if has := rpc.DecodeLeases(answer.Data); len(has) > 0 {
 		text += "; it holds " + formatLeases(has)
 	}
 	if len(answer.Blocks) > 0 {
@@ -186,19 +161,19 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 	m := message.New(message.SYNC)
 	var company message.CompanyID
 	if a != 0 {
-		lc.b.ForgetBlocks(a) // a stale block list would send the request to the wrong place, and a holder cannot detect that
-		p, err := lc.b.Locate(ctx, a)
+		lc.memory.ForgetSpan(a) // a stale block list would send the request to the wrong place, and a holder cannot detect that
+		p, err := lc.memory.Find(ctx, a)
 		if err != nil {
 			return 0, err
 		}
 		// Find the range to write back. A cached write lease on a has it. Otherwise ask the cluster for the whole block.
 		const forWriting = true
-		if l, ok := lc.b.LeaseCache().Covering(p.Backing, 1, forWriting, time.Now()); ok {
+		if l, ok := lc.memory.Leases.Covering(p.Backing, 1, forWriting, time.Now()); ok {
 			company = l.Company
 			m.Address = l.Address
 			m.Size = l.Size
 		} else {
-			x, err := lc.b.Lookup(ctx, a)
+			x, err := lc.memory.LookupStored(ctx, a)
 			if err != nil {
 				return 0, err
 			}
@@ -206,8 +181,8 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 		}
 	}
 
-	holder := lc.b.Holder()
-	answer, err := lc.b.AskHolder(ctx, holder, company, m)
+	holder := lc.memory.Holder()
+	answer, err := lc.memory.AskHolder(ctx, holder, company, m)
 	if err != nil {
 		return 0, err
 	}
@@ -234,7 +209,7 @@ func lostRanges(answer *message.Message) string {
 // lookUpPlace asks the cluster where the bytes at a are stored, without using the cached block lists. It returns false if the
 // lookup fails, or if no block gives a backing address for a.
 func (lc LeaseClient) lookUpPlace(ctx context.Context, a message.Addr) (span.Place, bool) {
-	x, err := lc.b.Lookup(ctx, a)
+	x, err := lc.memory.LookupStored(ctx, a)
 	if err != nil {
 		return span.Place{}, false
 	}
@@ -275,13 +250,13 @@ func (lc LeaseClient) Leases(ctx context.Context) ([]message.Lease, error) {
 		return nil, err
 	}
 
-	d := rpc.CurrentDirectory(ctx, lc.b)
+	d := lc.memory.CurrentDirectory(ctx)
 	var (
 		wg       sync.WaitGroup
 		mu       sync.Mutex // guards all and firstErr
 		all      []message.Lease
 		firstErr error
-		slots    = make(chan struct{}, lc.b.TransferWindow()) // a semaphore for the requests in flight
+		slots    = make(chan struct{}, lc.memory.Window()) // a semaphore for the requests in flight
 	)
 	for _, c := range d.Companies[1:] { // without the directory
 		slots <- struct{}{}
@@ -319,7 +294,7 @@ func (lc LeaseClient) listCompany(ctx context.Context, c message.CompanyID) (all
 		m := message.New(message.LEASES)
 		m.Address = from
 		m.Value = listPageSize
-		answer, err := rpc.Ask(ctx, lc.b, c, m)
+		answer, err := lc.memory.Ask(ctx, c, m)
 		if err != nil {
 			return all, err
 		}
@@ -350,18 +325,6 @@ func decodeLease(data []byte) (l message.Lease, err error) {
 		return l, fmt.Errorf("decode a lease: %w", err)
 	}
 	return l, nil
-}
-
-// DecodeList returns the leases that the data of a refusal lists, or nil if it lists none. The list serves only to explain an
-// error, so malformed data counts as an empty list. Package client uses it for the leases that have blocked a request.
-func DecodeList(data []byte) (all []message.Lease) {
-	if len(data) == 0 {
-		return nil
-	}
-	if err := json.Unmarshal(data, &all); err != nil {
-		return nil
-	}
-	return all
 }
 
 // formatLeases formats the first few leases for an error text.

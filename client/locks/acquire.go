@@ -9,10 +9,10 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/basis"
 	"dmalloc/internal/command/hold"
 	"dmalloc/message"
@@ -116,14 +116,14 @@ type outcome struct {
 // Neither reason applies if the very first request wins the lock, and the acquisition has a basis, which no retry can use after a
 // restore. Every attempt then gets that request's stored reply, so the directory is not needed.
 func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
-	a.store = idempotency.Subkey(a.store, "lock") // gives the requests below a sequence of numbers of their own
+	a.store = a.store.Subkey("lock") // gives the requests below a sequence of numbers of their own
 	a.keyed = true
 	a.request = binary.LittleEndian.Uint64(a.store.Key().ID[:]) // the same in all attempts, so each recognizes the others' lock
 
 	// An earlier attempt may have finished. Asking only saves time, because attempts may also run concurrently.
 	based := basis.From(ctx)
 	if based == nil || based.Retry {
-		first, found, err := idempotency.Recall[outcome](ctx, a.store, idempotency.ResultLabel)
+		first, found, err := idempotency.EarlierResult[outcome](ctx, a.store.Client)
 		if found || err != nil {
 			return first.result(err)
 		}
@@ -135,7 +135,7 @@ func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 	}
 
 	// Store this attempt's outcome, unless another attempt has been faster. first is the one that is stored.
-	first, err := idempotency.PinResult(ctx, a.store, func() (outcome, error) { return own, err })
+	first, err := idempotency.StoreResult(ctx, a.store.Client, func() (outcome, error) { return own, err })
 
 	// If another attempt has stored a different outcome first, no caller knows of this attempt's lock, so release it.
 	won := !own.Refused && own.Token != 0

@@ -8,10 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/keywatch"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/commit"
+	"dmalloc/internal/client/keywatch"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -28,16 +29,15 @@ type Config struct {
 	Store   *kv.Store
 	Watches *keywatch.Hub
 	Uptime  func() time.Duration // nil means the machine's
-	From    *LockClient          // of the Heap that this one is derived from, or nil
 	// RenewalStore returns a store with connections of its own while requests to Store wait for a slow link, and otherwise nil. It may be nil.
 	RenewalStore func() *kv.Store
 }
 
-// New returns the LockClient of a Heap.
+// Derive returns a LockClient that works through store, and shares the queues of waiters with lc.
+func Derive(lc LockClient, store *kv.Store) LockClient { return LockClient{store, lc.shared} }
+
+// New returns the LockClient of a long-lived Heap.
 func New(c Config) LockClient {
-	if c.From != nil {
-		return LockClient{c.Store, c.From.shared}
-	}
 	s := &shared{
 		store:        c.Store,
 		renewalStore: c.RenewalStore,
@@ -96,7 +96,7 @@ func (s *shared) enter(ctx context.Context) (_ context.Context, leave func(), _ 
 
 // within returns the context for a cleanup, with a time limit that is extended by the latency to the cluster.
 func (s *shared) within(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	return rpc.WithTimeout(ctx, s.store.Host, limit)
+	return s.store.WithTimeout(ctx, limit)
 }
 
 // limitClose runs during Close, and limits how long that takes. It ends the cleanups after cleanupTimeout (10 s), or earlier if
@@ -179,8 +179,8 @@ func changeWithin(
 		}
 
 		// A prepared transaction blocks the key. This package prepares none in that company, but the protocol allows it.
-		if !st.AwaitTx(ctx, message.LockCompany, reply.Txn) {
-			return reply, false, kv.StillBlocked(err)
+		if !commit.Await(ctx, st.Client, message.LockCompany, reply.Txn) {
+			return reply, false, commit.StillBlocked(err)
 		}
 	}
 }

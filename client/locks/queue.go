@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"dmalloc/client/internal/keywatch"
+	"dmalloc/internal/client/keywatch"
 	"dmalloc/internal/sys/caller"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/scope"
 	"dmalloc/message"
 )
 

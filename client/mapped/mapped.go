@@ -7,46 +7,25 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/memory"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/programs/coherence"
 	"dmalloc/message"
 )
 
-// The exported methods of MapClient are for programs. The exported functions are for dmalloc's own code, and package client
-// wraps them:
+// The exported methods of MapClient are for programs. The exported functions are for dmalloc's own code, which calls
+// them with the MapClient of its Heap:
 //
-//	MapWith, MapStep, AtAddress   mapd opens, changes and queries the mappings of its programs
-//	Mappings                      mapd finds the accounts of a job
-//	Mapd, Mapds                   fetch the reports of the daemons
-//	FindSparse                    reads, writes and lookups find the job that an address belongs to
-//	Save                          a snapshot has the unsaved units written to the log
-
-// Backend is what shared memory needs from the client.
-type Backend interface {
-	rpc.Caller
-	// MallocInOneCompany allocates in a single company, even if that leaves it nearly full. The allocation gets the name, unless
-	// anonymous is set.
-	MallocInOneCompany(ctx context.Context, size uint64, name string, anonymous bool) (message.Allocation, error)
-	// CompanyOf returns the company whose address window contains a.
-	CompanyOf(ctx context.Context, a message.Addr) (message.CompanyID, error)
-	// Holder returns the node that holds leases and mappings for this client.
-	Holder() message.NodeID
-
-	// These are the methods of client.Heap.
-	Named(ctx context.Context, name string) (message.Addr, error)
-	NamesOf(ctx context.Context, addresses []message.Addr) (map[message.Addr]string, error)
-	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
-	ReadAt(ctx context.Context, p []byte, a message.Addr) error
-	Free(ctx context.Context, a message.Addr) error
-}
+//	MapWith, MapStep   mapd opens and changes the mappings of its programs
+//	Mapd, Mapds        fetch the reports of the daemons
+//	Save               a snapshot has the unsaved units written to the log
 
 // MapClient holds the shared-memory methods of client.Heap.
-type MapClient struct{ b Backend }
+type MapClient struct{ memory *memory.Client }
 
-// New returns a MapClient that sends through b.
-func New(b Backend) MapClient { return MapClient{b} }
+// New returns a MapClient that sends through mc.
+func New(mc *memory.Client) MapClient { return MapClient{mc} }
 
 // Map creates a named shared memory of at least one page, which programs then open with package mem. If the name already
 // refers to an allocation that is large enough, Map maps that allocation.
@@ -64,9 +43,14 @@ func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclus
 		return m, message.Errorf(message.InvalidArgument, "cannot create a shared memory region of 0 bytes; the minimum size is 1 byte")
 	}
 
+	if anonymous := name == "" && exclusive; !anonymous {
+		if err := message.CheckName(name); err != nil {
+			return m, err
+		}
+	}
+
 	// The allocation is made in one company, because one that spans companies cannot be mapped.
-	anonymous := name == "" && exclusive
-	x, err := mc.b.MallocInOneCompany(ctx, max(size, message.PageSize), name, anonymous)
+	x, err := mc.memory.MallocUnspread(ctx, max(size, message.PageSize), name)
 	created := err == nil
 	if message.CodeOf(err) == message.Taken && !exclusive {
 		x, err = mc.findExisting(ctx, name, size)
@@ -79,18 +63,18 @@ func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclus
 	code := message.CodeOf(err)
 	refused := code == message.InvalidArgument || code == message.Unsupported || code == message.OutOfMemory
 	if created && refused { // do not leave behind an allocation that this call has made and that was certainly not mapped
-		_ = mc.b.Free(ctx, x.Address) // the refusal matters more to the caller than this error
+		_ = mc.memory.Free(ctx, x.Address) // the refusal matters more to the caller than this error
 	}
 	return m, err
 }
 
 // findExisting returns the allocation that has a name. It fails with Taken if that is smaller than size.
 func (mc MapClient) findExisting(ctx context.Context, name string, size uint64) (message.Allocation, error) {
-	address, err := mc.b.Named(ctx, name)
+	address, err := mc.memory.Names.Named(ctx, name)
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	x, err := mc.b.Lookup(ctx, address)
+	x, err := mc.memory.LookupStored(ctx, address)
 	if err == nil && x.Size < size {
 		err = message.Errorf(message.Taken,
 			"%s already exists with a size of %s, which is less than the requested %s; choose another name, or free it first",
@@ -101,7 +85,7 @@ func (mc MapClient) findExisting(ctx context.Context, name string, size uint64) 
 
 // MapAt maps the allocation that contains an address.
 func (mc MapClient) MapAt(ctx context.Context, a message.Addr) (message.Mapped, error) {
-	open := message.MapStep{Member: message.Mapper{Node: mc.b.Holder()}}
+	open := message.MapStep{Member: message.Mapper{Node: mc.memory.Holder()}}
 	x, err := MapStep(ctx, mc, &message.Mapping{Address: a}, message.MapOpen, open)
 	if err != nil {
 		return message.Mapped{}, err
@@ -116,7 +100,7 @@ func (mc MapClient) namesOf(ctx context.Context, all ...*message.Mapping) map[me
 	for i, x := range all {
 		addresses[i] = x.Address
 	}
-	names, _ := mc.b.NamesOf(ctx, addresses)
+	names, _ := mc.memory.Names.NamesOf(ctx, addresses)
 	return names
 }
 
@@ -142,7 +126,7 @@ func (mc MapClient) Unmap(ctx context.Context, a message.Addr) error {
 // ok is false if the company did not list its mappings.
 func (mc MapClient) unsavedUnits(ctx context.Context, a message.Addr) (n int, ok bool) {
 	c, _ := a.Company()
-	all, err := mc.listMappings(ctx, c)
+	all, err := mc.memory.Mappings(ctx, c)
 	for _, x := range all {
 		if a >= x.Address && uint64(a-x.Address) < x.Size {
 			n = len(coherence.Unsaved(x))
@@ -158,7 +142,7 @@ func (mc MapClient) AcceptLoss(ctx context.Context, a message.Addr) error {
 
 // mapStepIfMapped logs a step, and succeeds if the allocation is not mapped, because a mapping can end by itself at any time.
 func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step uint64) error {
-	if _, err := mc.b.Lookup(ctx, a); err != nil { // an address without an allocation is still an error
+	if _, err := mc.memory.LookupStored(ctx, a); err != nil { // an address without an allocation is still an error
 		return err
 	}
 	_, err := MapStep(ctx, mc, &message.Mapping{Address: a}, step, message.MapStep{})
@@ -202,7 +186,7 @@ func (mc MapClient) tryMapStep(
 	m.Address = x.Address
 	m.Data = message.JSON(s)
 	message.Set(m, message.MapRequest{Step: step, Token: x.Token, Epoch: x.Epoch})
-	reply, err := AtAddress(ctx, mc, m)
+	reply, err := mc.memory.AtAddress(ctx, m)
 	if err != nil {
 		return nil, err
 	}
@@ -217,46 +201,6 @@ func (mc MapClient) tryMapStep(
 	}, nil
 }
 
-// AtAddress sends m to the leader of the company whose window contains m.Address. It returns a refusal as an error.
-func AtAddress(ctx context.Context, mc MapClient, m *message.Message) (*message.Message, error) {
-	if err := scope.Refuse(ctx); err != nil {
-		return nil, err
-	}
-	c, err := mc.b.CompanyOf(ctx, m.Address)
-	if err != nil {
-		return nil, err
-	}
-	reply, err := mc.b.Do(ctx, c, m)
-	if err != nil {
-		return nil, err
-	}
-	return reply, reply.Err()
-}
-
-// Mappings returns all mappings of a company.
-func Mappings(ctx context.Context, mc MapClient, c message.CompanyID) ([]*message.Mapping, error) {
-	return mc.listMappings(ctx, c)
-}
-
-// listMappings returns all mappings of a company.
-func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all []*message.Mapping, err error) {
-	for from := c.Base(); from != 0; {
-		m := message.New(message.MAPS)
-		m.Address = from
-		var page []*message.Mapping
-		reply, err := AtAddress(ctx, mc, m)
-		if err == nil {
-			err = json.Unmarshal(reply.Data, &page)
-		}
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, page...)
-		from = message.Addr(reply.Value) // 0 after the last page
-	}
-	return all, nil
-}
-
 // Save writes the unsaved units of the companies' mappings to the log. A snapshot calls it when its first attempt to freeze the
 // companies has failed: a freeze needs those units saved, and can wait for that only briefly.
 //
@@ -264,8 +208,8 @@ func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all 
 // scratch mapping, and nothing has failed.
 func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) {
 	for _, c := range of {
-		listCtx, cancel := rpc.WithTimeout(ctx, mc.b, time.Second)
-		all, err := mc.listMappings(listCtx, c.ID)
+		listCtx, cancel := mc.memory.WithTimeout(ctx, time.Second)
+		all, err := mc.memory.Mappings(listCtx, c.ID)
 		cancel()
 		if err != nil {
 			return false
@@ -285,10 +229,10 @@ func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) 
 
 // saveUnit saves one unit of a mapping by reading its first byte, because a read recalls the unit from its holder.
 func (mc MapClient) saveUnit(ctx context.Context, x *message.Mapping, unit int) error {
-	ctx, cancel := rpc.WithTimeout(ctx, mc.b, 5*time.Second)
+	ctx, cancel := mc.memory.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	offset := message.Addr(unit*x.UnitPages()) * message.PageSize
-	return mc.b.ReadAt(ctx, make([]byte, 1), x.Address+offset)
+	return mc.memory.ReadAt(ctx, make([]byte, 1), x.Address+offset)
 }
 
 // Mapd returns the report of a node's mapd daemon, which covers the page at an address or, for 0, the busiest pages. With
@@ -299,7 +243,7 @@ func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page 
 	if start {
 		m.Value = message.MapdStart
 	}
-	reply, err := rpc.AskNode(ctx, mc.b, n, m)
+	reply, err := mc.memory.AskNode(ctx, n, m)
 	if err == nil {
 		err = json.Unmarshal(reply.Data, &r)
 	}
@@ -309,10 +253,10 @@ func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page 
 // queryDaemons returns the report of each node, in the order of Directory.Nodes. page is as in Mapd. The report is zero for a
 // node that has left or does not answer. A node that does not answer is also recorded in the listing of ctx, if there is one.
 func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []message.MapdReport {
-	ctx, cancel := rpc.WithTimeout(ctx, mc.b, 2*time.Second)
+	ctx, cancel := mc.memory.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 
-	nodes := mc.b.Directory().Nodes
+	nodes := mc.memory.Directory().Nodes
 	all := make([]message.MapdReport, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
@@ -337,7 +281,7 @@ func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdRep
 	all := map[message.NodeID]message.MapdReport{}
 	for i, r := range mc.queryDaemons(ctx, 0) {
 		if r.Pid != 0 { // the node has answered, and its daemon runs
-			all[mc.b.Directory().Nodes[i].ID] = r
+			all[mc.memory.Directory().Nodes[i].ID] = r
 		}
 	}
 	return all
@@ -347,8 +291,8 @@ func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdRep
 func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 	all := []message.Mapped{}
 	indexOf := map[message.Addr]int{}                                 // in all
-	for _, c := range rpc.CurrentDirectory(ctx, mc.b).Companies[1:] { // company 0 is the directory, which has no memory
-		mappings, err := mc.listMappings(ctx, c.ID)
+	for _, c := range mc.memory.CurrentDirectory(ctx).Companies[1:] { // company 0 is the directory, which has no memory
+		mappings, err := mc.memory.Mappings(ctx, c.ID)
 		if err != nil && !listing.From(ctx).Skip(c.ID) {
 			return nil, err
 		}

@@ -5,72 +5,65 @@ import (
 	"slices"
 	"testing"
 
+	"dmalloc/internal/client/memory"
+	"dmalloc/internal/client/rpctest"
+	"dmalloc/internal/client/runs"
 	"dmalloc/message"
 )
 
 const base = message.HeapBase + message.PageSize
 
-// fakeBackend has one page at base, and answers each MAP with status.
-type fakeBackend struct {
-	Backend
+// fakeCluster has one page at base, and answers each MAP with status.
+type fakeCluster struct {
 	taken  bool // the name exists already
 	status message.Code
 	freed  bool
 }
 
-func (f *fakeBackend) Directory() *message.Directory { return &message.Directory{} }
-func (f *fakeBackend) Holder() message.NodeID        { return 0 }
-
-func (f *fakeBackend) Named(context.Context, string) (message.Addr, error) { return base, nil }
-
-func (f *fakeBackend) NamesOf(context.Context, []message.Addr) (map[message.Addr]string, error) {
-	return nil, nil
-}
-
-func (f *fakeBackend) CompanyOf(context.Context, message.Addr) (message.CompanyID, error) {
-	return 1, nil
-}
-
-func (f *fakeBackend) Lookup(context.Context, message.Addr) (message.Allocation, error) {
-	return message.Allocation{Address: base, Size: message.PageSize}, nil
-}
-
-func (f *fakeBackend) MallocInOneCompany(ctx context.Context, _ uint64, _ string, _ bool) (message.Allocation, error) {
-	if f.taken {
-		return message.Allocation{}, message.Errorf(message.Taken, "taken")
+func (f *fakeCluster) answer(_ context.Context, _ message.NodeID, m *message.Message) (*message.Message, error) {
+	a := m.Answer(message.Done, "")
+	switch m.Op {
+	case message.NAMES:
+		if f.taken {
+			a.Data = message.AppendName(nil, message.Name{Name: "m", Address: base})
+		}
+	case message.MALLOC, message.DUMP:
+		a.Address, a.Size = base, message.PageSize
+	case message.FREE:
+		f.freed = true
+	case message.MAP:
+		a.Status, a.Index = f.status, 1
 	}
-	return f.Lookup(ctx, base)
+	return a, nil
 }
 
-func (f *fakeBackend) Free(context.Context, message.Addr) error {
-	f.freed = true
-	return nil
-}
-
-func (f *fakeBackend) Do(_ context.Context, _ message.CompanyID, m *message.Message) (*message.Message, error) {
-	return m.Answer(f.status, ""), nil
+// clientOf returns a MapClient for fake nodes.
+func clientOf(nodes rpctest.Nodes) MapClient {
+	d := rpctest.Directory()
+	cl := rpctest.New(d, rpctest.Serving(d, nodes))
+	return New(memory.New(cl, memory.Config{Runs: runs.New(cl, nil)}))
 }
 
 // Map frees only what it has allocated itself, and only if the mapping certainly does not exist.
 func TestMapCleansUpOnlyItsOwnAllocation(t *testing.T) {
 	for name, c := range map[string]struct {
-		backend   fakeBackend
+		cluster   fakeCluster
 		size      uint64
 		exclusive bool
 		want      message.Code
 		freed     bool
 	}{
-		"new":                  {fakeBackend{}, 1, false, message.Done, false},
-		"new and refused":      {fakeBackend{status: message.Unsupported}, 1, false, message.Unsupported, true},
-		"new, outcome unknown": {fakeBackend{status: message.Timeout}, 1, false, message.Timeout, false},
-		"existing":             {fakeBackend{taken: true}, 1, false, message.Done, false},
-		"existing and refused": {fakeBackend{taken: true, status: message.Unsupported}, 1, false, message.Unsupported, false},
-		"existing, too small":  {fakeBackend{taken: true}, message.PageSize + 1, false, message.Taken, false},
-		"existing, exclusive":  {fakeBackend{taken: true}, 1, true, message.Taken, false},
-		"empty":                {fakeBackend{}, 0, false, message.InvalidArgument, false},
+		"new":                  {fakeCluster{}, 1, false, message.Done, false},
+		"new and refused":      {fakeCluster{status: message.Unsupported}, 1, false, message.Unsupported, true},
+		"new, outcome unknown": {fakeCluster{status: message.Timeout}, 1, false, message.Timeout, false},
+		"existing":             {fakeCluster{taken: true}, 1, false, message.Done, false},
+		"existing and refused": {fakeCluster{taken: true, status: message.Unsupported}, 1, false, message.Unsupported, false},
+		"existing, too small":  {fakeCluster{taken: true}, message.PageSize + 1, false, message.Taken, false},
+		"existing, exclusive":  {fakeCluster{taken: true}, 1, true, message.Taken, false},
+		"empty":                {fakeCluster{}, 0, false, message.InvalidArgument, false},
 	} {
-		if _, err := MapWith(t.Context(), New(&c.backend), "m", c.size, c.exclusive); message.CodeOf(err) != c.want || c.backend.freed != c.freed {
-			t.Errorf("%s: returned %v, and freed is %v", name, err, c.backend.freed)
+		if _, err := MapWith(t.Context(), clientOf(c.cluster.answer), "m", c.size, c.exclusive); message.CodeOf(err) != c.want || c.cluster.freed != c.freed {
+			t.Errorf("%s: returned %v, and freed is %v", name, err, c.cluster.freed)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/listing"
 	"dmalloc/message"
 )
@@ -85,9 +85,9 @@ func (mc MapClient) describePages(ctx context.Context, uses map[pageID][]message
 	// Find the mapping of each page. Each company's mappings are listed only once.
 	for page, u := range uses {
 		a := cmp.Or(page.sparse, page.address) // an address in the mapping's allocation
-		c, err := mc.b.CompanyOf(ctx, a)
+		c, err := mc.memory.CompanyOf(ctx, a)
 		if err == nil && mappings[c] == nil {
-			mappings[c], err = mc.listMappings(ctx, c)
+			mappings[c], err = mc.memory.Mappings(ctx, c)
 			names[c] = mc.namesOf(ctx, mappings[c]...)
 		}
 		if err != nil && !listing.From(ctx).Skip(c) {

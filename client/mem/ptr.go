@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"unsafe"
 
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/scope"
 	"dmalloc/message"
 )
 

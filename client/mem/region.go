@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"

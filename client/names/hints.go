@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/message"
 )
 
@@ -67,9 +67,9 @@ func (nc NameClient) confirmHint(ctx context.Context, name string) (lookupResult
 	}
 
 	// A restore or a recovery raises the company's generation, and invalidates the hint.
-	d := nc.b.Directory()
+	d := nc.rpc.Directory()
 	if home := rpc.CompanyIn(d, x.Address); home != nil && home.Generation == x.generation {
-		ctx, cancel := rpc.WithTimeout(ctx, nc.b, hintTimeout)
+		ctx, cancel := nc.rpc.WithTimeout(ctx, hintTimeout)
 		defer cancel()
 		r, state, err := nc.askTag(ctx, d, home.ID, x.Name)
 		if err == nil && state == message.TagLive {

@@ -9,10 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/plan"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/sys/wait"
@@ -34,24 +33,23 @@ import (
 //
 // If ctx is from client.WithRestoreFence, its later requests for the allocation's bytes check that it still has the name.
 func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, error) {
-	untagged := false // the name is from format 5, so the company cannot check it
-	lookup := func() (pinned, *message.Company, error) {
-		found, err := nc.lookup(ctx, name)
-		if err != nil {
-			return pinned{}, nil, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
-		}
-		plan.NoteName(ctx, nc.b.Directory(), found.home) // later requests with ctx fail if a restore follows this lookup
-		if found.Address == 0 {
-			return pinned{}, nil, message.Errorf(message.NotAllocated,
-				"name %s does not exist; run `name ls` to list the names", message.Quote(name))
-		}
-		untagged = !found.tagged
-		return pinned(found.Reference), found.home, nil
+	var own idempotency.Lookup[pinned]
+	found, err := nc.lookup(ctx, name)
+	switch {
+	case err != nil:
+		own.Err = fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
+	case found.Address == 0:
+		own.Err = message.Errorf(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(name))
+	default:
+		own.Value = pinned(found.Reference)
+		own.FoundIn = found.home
 	}
+	if err == nil {
+		nc.rpc.NoteName(ctx, found.home) // later requests with ctx fail if a restore follows this lookup
+	}
+	untagged := own.Err == nil && !found.tagged // the name is from format 5, so the company cannot check it
 
-	// PinLookup calls lookup. Under an idempotency key, it then returns the result that the first attempt stored in the
-	// directory. The type pinned is a message.Reference with the JSON encoding for that.
-	ref, err := idempotency.PinLookup(ctx, nc.b, "name "+name, lookup)
+	ref, err := idempotency.Pin(ctx, nc.rpc, "name "+name, own)
 	if err == nil && !untagged {
 		// Record the reference in ctx, so that later requests for this address carry a check of the name.
 		ref.Name = name
@@ -69,7 +67,7 @@ type lookupResult struct {
 
 // lookup finds a name in the snapshot of ctx, by a hint, or in the index.
 func (nc NameClient) lookup(ctx context.Context, name string) (lookupResult, error) {
-	if snapshot := nc.b.Snapshot(ctx); snapshot != nil {
+	if snapshot := scope.Snapshot(ctx); snapshot != nil {
 		address, err := snapshot.Named(name)
 		return lookupResult{Reference: uncheckable(message.Name{Name: name, Address: address})}, err
 	}
@@ -145,11 +143,11 @@ type indexPage struct {
 
 // readIndex reads at most limit entries, starting at the name from, linearizably. Stale means that it must be called again.
 func (nc NameClient) readIndex(ctx context.Context, from string, limit int) (page indexPage, err error) {
-	page.dir = nc.b.Directory()
+	page.dir = nc.rpc.Directory()
 	m := message.New(message.NAMES)
 	m.Data = []byte(from[:min(len(from), message.MaxNameLen+1)]) // no name is longer, so the rest cannot affect the order
 	m.Value = uint64(limit)
-	reply, err := rpc.Ask(ctx, nc.b, 0, m) // company 0 is the directory
+	reply, err := nc.rpc.Ask(ctx, 0, m) // company 0 is the directory
 	if err != nil {
 		return page, err
 	}
@@ -167,7 +165,7 @@ func (nc NameClient) readIndex(ctx context.Context, from string, limit int) (pag
 	if generations == page.dir.Generations() && !slices.ContainsFunc(page.entries, unknownCompany) {
 		return page, nil
 	}
-	page.dir, err = nc.b.Decided(ctx)
+	page.dir, err = nc.rpc.Decided(ctx)
 	if err == nil && generations != page.dir.Generations() {
 		err = message.Errorf(message.Stale, "a company was restored or recovered during a name lookup; try again")
 	}
@@ -215,7 +213,7 @@ func (nc NameClient) NamesFrom(ctx context.Context, from string, limit int) (nam
 	}
 
 	var ended []message.Name // the entries whose allocations no longer have the name
-	if snapshot := nc.b.Snapshot(ctx); snapshot != nil {
+	if snapshot := scope.Snapshot(ctx); snapshot != nil {
 		err = snapshot.LoadNames()
 		names = pageOf(snapshot.Record.Names, from, limit)
 	} else {
@@ -247,7 +245,7 @@ func (nc NameClient) checkedPage(ctx context.Context, from string, limit int) (e
 			err = errReindexing
 		}
 		if err == nil {
-			check, cancel := rpc.WithTimeout(ctx, nc.b, listTimeout)
+			check, cancel := nc.rpc.WithTimeout(ctx, listTimeout)
 			ended, err = Ended(check, nc, page.dir, page.entries)
 			cancel()
 			// Other errors only mean that some company did not answer, and its entries are then listed unchecked. The error of
@@ -265,14 +263,14 @@ func (nc NameClient) checkedPage(ctx context.Context, from string, limit int) (e
 // NamesOf returns the names of the allocations that start at the given addresses, for display. It omits those without a name. With an
 // error, the result covers only the companies that answered. Names from data format 5 come from the cached directory.
 func (nc NameClient) NamesOf(ctx context.Context, addresses []message.Addr) (map[message.Addr]string, error) {
-	if snapshot := nc.b.Snapshot(ctx); snapshot != nil {
+	if snapshot := scope.Snapshot(ctx); snapshot != nil {
 		return snapshot.NamesOf(addresses)
 	}
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
 
-	d := nc.b.Directory()
+	d := nc.rpc.Directory()
 	untagged := map[message.Addr]string{} // the names from format 5
 	for _, n := range d.Names {
 		if n.Tag == 0 {

@@ -3,34 +3,22 @@ package names
 import (
 	"context"
 
-	"dmalloc/client/internal/idempotency"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/command/byname"
-	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/message"
 )
 
-// Backend is what names need from the client.
-type Backend interface {
-	idempotency.Caller
-	// Snapshot returns the snapshot that ctx carries, or nil.
-	Snapshot(ctx context.Context) *past.Heap
-	// ParentNames returns the NameClient of the Heap that this one was derived from, or the zero value.
-	ParentNames() NameClient
-}
-
 // NameClient holds the name methods of client.Heap.
 type NameClient struct {
-	b     Backend
+	rpc   *rpc.Client
 	hints *hints
 }
 
-// New returns a NameClient that sends through b.
-func New(b Backend) NameClient {
-	if parent := b.ParentNames(); parent.hints != nil { // a derived client shares its parent's hints
-		return NameClient{b, parent.hints}
-	}
-	return NameClient{b, new(hints)}
-}
+// New returns a NameClient that sends through cl.
+func New(cl *rpc.Client) NameClient { return NameClient{cl, new(hints)} }
+
+// Derive returns a NameClient that sends through cl, and shares the hints of nc.
+func Derive(nc NameClient, cl *rpc.Client) NameClient { return NameClient{cl, nc.hints} }
 
 // Name names the allocation that starts at a. The cluster keeps the name until the allocation is freed. Taken means that the
 // name is in use or the allocation has another name.
@@ -79,13 +67,5 @@ func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error 
 	} else if handle, _ := byname.From(ctx).At(n.Address); handle.Serial != 0 {
 		m.NameChecks = []message.NameCheck{handle.NameCheck}
 	}
-	return nc.b.Commit(ctx, m)
+	return nc.rpc.ChangeDirectory(ctx, m)
 }
-
-// Refusal wraps the directory's refusal of a name. Trying another company would not help, even if the code is OutOfMemory.
-type Refusal struct{ Err error }
-
-func (r Refusal) Error() string { return r.Err.Error() }
-
-// Unwrap returns the refusal, so that message.CodeOf finds its code.
-func (r Refusal) Unwrap() error { return r.Err }

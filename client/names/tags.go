@@ -8,8 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/sys/wait"
@@ -79,7 +78,7 @@ func (nc NameClient) askTags(
 	for _, n := range names {
 		m.Data = message.AppendName(m.Data, n)
 	}
-	reply, err := rpc.Ask(ctx, nc.b, c, m)
+	reply, err := nc.rpc.Ask(ctx, c, m)
 	if err != nil {
 		return nil, err
 	}

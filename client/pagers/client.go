@@ -10,12 +10,11 @@ import (
 	"unicode"
 
 	"dmalloc/client/documents"
-	"dmalloc/client/internal/broker"
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
+	"dmalloc/internal/client/broker"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/paging"
 	"dmalloc/message"
@@ -26,14 +25,13 @@ import (
 // A token is that of the lock that message.PagerLock names. A method fails with Fenced if the token does not hold the lock, and
 // with Missing if the namespace does not exist or has another pager.
 type PagerClient struct {
-	store   *kv.Store
-	leaders *rpc.LeaderCache
-	locks   locks.LockClient
+	store *kv.Store
+	locks locks.LockClient
 }
 
 // New returns the PagerClient of a Heap. It is for package client.
-func New(store *kv.Store, leaders *rpc.LeaderCache, lc locks.LockClient) PagerClient {
-	return PagerClient{store: store, leaders: leaders, locks: lc}
+func New(store *kv.Store, lc locks.LockClient) PagerClient {
+	return PagerClient{store: store, locks: lc}
 }
 
 // checkNamespace fails unless a namespace has a custom pager. It reads the current directory if the cached one says that it has
@@ -69,7 +67,7 @@ func (pc PagerClient) ask(ctx context.Context, step uint64, q paging.Request) (*
 	if err := pc.checkNamespace(ctx, q.Namespace); err != nil {
 		return nil, err
 	}
-	r, err := broker.Client{Caller: pc.store, Leaders: pc.leaders}.Ask(ctx, step, q)
+	r, err := broker.Client{RPC: pc.store.Client}.Ask(ctx, step, q)
 	return r, userError(err)
 }
 
@@ -221,17 +219,14 @@ func (pc PagerClient) PushDocument(
 		return documents.Edited{}, err
 	}
 
-	// If the request has an idempotency key, the directory stores its outcome: PinResult stores it, and Recall finds that of an
-	// earlier attempt. A retry therefore gets the first outcome even if the pager has lost its lock since.
-	pc.store = idempotency.Subkey(pc.store, "push")
-	if pc.store.Key() != nil {
-		first, found, err := idempotency.Recall[documents.Edited](ctx, pc.store, idempotency.ResultLabel)
-		if found || err != nil {
-			return first, err
-		}
+	// If the request has an idempotency key, the directory stores its outcome. A retry therefore gets the first outcome even if the pager has lost its lock since.
+	pc.store = pc.store.Subkey("push")
+	first, found, err := idempotency.EarlierResult[documents.Edited](ctx, pc.store.Client)
+	if found || err != nil {
+		return first, err
 	}
 
-	return idempotency.PinResult(ctx, pc.store, func() (documents.Edited, error) {
+	return idempotency.StoreResult(ctx, pc.store.Client, func() (documents.Edited, error) {
 		done, err := pc.push(ctx, namespace, id, token, body)
 		if message.CodeOf(err) == message.Missing { // the namespace may have been removed and created again
 			_, err = pc.store.Decided(ctx) // updates the cached directory, which push reads

@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"dmalloc/client/documents"
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/paging"
 	"dmalloc/internal/sys/caller"
@@ -85,7 +85,7 @@ type Pager struct {
 
 // NewPager returns a pager for a namespace. It does nothing until Serve is called, and ignores an idempotency key.
 func (pc PagerClient) NewPager(namespace string, cfg Config) *Pager {
-	pc.store = idempotency.Unkeyed(pc.store)
+	pc.store = pc.store.Unkeyed()
 	cfg.TTL = cmp.Or(cfg.TTL, defaultTTL)
 	cfg.Log = cmp.Or(cfg.Log, slog.Default()).With("namespace", namespace)
 	return &Pager{client: pc, namespace: namespace, cfg: cfg}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -17,10 +17,10 @@ import (
 // checkpoint is a tree head that the company's owners have signed. This file collects those signatures.
 
 // ProofClient holds the receipt methods of client.Heap.
-type ProofClient struct{ caller rpc.Caller }
+type ProofClient struct{ rpc *rpc.Client }
 
 // New returns a ProofClient that sends through c.
-func New(c rpc.Caller) ProofClient { return ProofClient{c} }
+func New(c *rpc.Client) ProofClient { return ProofClient{c} }
 
 const (
 	signTimeout   = 2 * time.Second        // for an owner to catch up and sign
@@ -35,7 +35,7 @@ func (pc ProofClient) Keys(ctx context.Context) ([]byte, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	k, err := clusterKeys(rpc.CurrentDirectory(ctx, pc.caller))
+	k, err := clusterKeys(pc.rpc.CurrentDirectory(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -96,8 +96,8 @@ func (pc ProofClient) checkpoint(
 	index uint64,
 ) ([]byte, *translog.Signed, error) {
 	for {
-		pc.caller.Refresh(ctx)
-		d := pc.caller.Directory()
+		pc.rpc.Refresh(ctx)
+		d := pc.rpc.Directory()
 		c := d.Company(id)
 		if c == nil {
 			return nil, nil, message.Errorf(message.InvalidArgument, "company %s does not exist; run `companies` to list the companies", id)
@@ -207,7 +207,7 @@ func (pc ProofClient) collectSignatures(
 	for _, n := range owners {
 		go func() {
 			request := *m
-			a, err := pc.caller.Call(ctx, n, &request, signTimeout)
+			a, err := pc.rpc.Call(ctx, n, &request, signTimeout)
 			if err == nil {
 				err = a.Err()
 			}

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -50,8 +50,8 @@ func (pc ProofClient) Continues(
 // turn, because one that joined later may lack the old leaves. It repeats that until ctx ends, unless no owner has the leaves.
 func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path []tlog.Hash, text []byte, err error) {
 	for {
-		pc.caller.Refresh(ctx)
-		c := pc.caller.Directory().Company(m.Company)
+		pc.rpc.Refresh(ctx)
+		c := pc.rpc.Directory().Company(m.Company)
 		if c == nil {
 			return nil, nil, message.Errorf(message.InvalidArgument, "company %s does not exist; run `companies` to list the companies", m.Company)
 		}
@@ -60,7 +60,7 @@ func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path 
 		for _, n := range voters(c) {
 			request := *m
 			var a *message.Message
-			a, err = pc.caller.Call(ctx, n, &request, proveTimeout)
+			a, err = pc.rpc.Call(ctx, n, &request, proveTimeout)
 			if err == nil {
 				err = a.Err()
 			}

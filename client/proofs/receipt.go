@@ -2,13 +2,11 @@ package proofs
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/sys/wait"
@@ -19,101 +17,12 @@ import (
 // committed, so the first retries come quickly.
 var signBackoff = backoff.Exponential{First: time.Millisecond, Max: retryInterval}
 
-// Receipts collects the IDs of the provable changes that were made with one context. It is safe for concurrent use.
-type Receipts struct {
-	mu     sync.Mutex
-	leaves []LeafID
-}
-
-type receiptsKey struct{}
-
-// WithReceipts returns a context whose changes can be proved at any later time with [ProofClient.Receipt]. Each change takes
-// slightly longer, and uses 64 bytes and a line of text on the disks of its company's owners.
-func WithReceipts(ctx context.Context) (context.Context, *Receipts) {
-	r := new(Receipts)
-	return context.WithValue(ctx, receiptsKey{}, r), r
-}
-
-// Leaves lists the changes so far. A write of more than 4 MiB has several leaves. A transaction has one, in the company that
-// decided it.
-func (r *Receipts) Leaves() []LeafID {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.leaves)
-}
-
-// LeafID identifies a provable change as a leaf of a company's Merkle tree.
-type LeafID struct {
-	Company    message.CompanyID
-	Generation uint64 // of the company
-	Number     uint64 // from 0
-}
-
-// String formats the ID as company-generation-number, such as 1-0-17.
-func (l LeafID) String() string { return fmt.Sprintf("%d-%d-%d", l.Company, l.Generation, l.Number) }
-
-// MarshalText encodes the ID as String does.
-func (l LeafID) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
-
-// UnmarshalText decodes the ID as [ParseLeafID] does.
-func (l *LeafID) UnmarshalText(b []byte) (err error) {
-	*l, err = ParseLeafID(string(b))
-	return err
-}
-
-// ParseLeafID parses the result of [LeafID.String].
-func ParseLeafID(s string) (l LeafID, err error) {
-	_, scanErr := fmt.Sscanf(s, "%d-%d-%d", &l.Company, &l.Generation, &l.Number)
-	canonical := scanErr == nil && l.String() == s // Sscanf accepts leading zeros and trailing text
-	if !canonical || l.Number >= 1<<62 {           // the size of a tree must fit into an int64
-		return LeafID{}, message.Errorf(message.InvalidArgument, "invalid receipt ID %s: expected COMPANY-GENERATION-NUMBER, such as 1-0-17", message.Quote(s))
-	}
-	return l, nil
-}
-
-// Request flags m as needing a receipt if ctx asks for receipts and m's operation can have one. It returns the collector for
-// [Collect], or nil if it did not flag m.
-func Request(ctx context.Context, m *message.Message) *Receipts {
-	if !m.Op.Spec().Receipt {
-		return nil
-	}
-	r, _ := ctx.Value(receiptsKey{}).(*Receipts)
-	if r != nil {
-		m.Flags |= message.Receipt
-	}
-	return r
-}
-
-// Requested reports whether ctx asks for receipts.
-func Requested(ctx context.Context) bool { return ctx.Value(receiptsKey{}) != nil }
-
-// Collect adds the leaf that the reply a names to r. Both r and a may be nil.
-func Collect(r *Receipts, company message.CompanyID, a *message.Message) {
-	if r == nil || a == nil || a.Status != message.Done {
-		return
-	}
-	if leaf, ok := a.Leaf(); ok {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.leaves = append(r.leaves, LeafID{Company: company, Generation: message.GenerationOf(a.Index), Number: leaf})
-	}
-}
-
-// Adopt adds the changes that a node has made on the caller's behalf to the Receipts of ctx. leaves has the format of
-// LeafID.String.
-func Adopt(ctx context.Context, leaves []string) {
-	r, _ := ctx.Value(receiptsKey{}).(*Receipts)
-	if r == nil {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, text := range leaves {
-		if l, err := ParseLeafID(text); err == nil {
-			r.leaves = append(r.leaves, l)
-		}
-	}
-}
+type (
+	// Receipts collects the IDs of the provable changes that were made with one context.
+	Receipts = rpc.Receipts
+	// LeafID identifies a provable change as a leaf of a company's Merkle tree.
+	LeafID = rpc.LeafID
+)
 
 // Receipt proves a change to anybody who has the cluster's public keys ([ProofClient.Keys]).
 type Receipt struct {
@@ -123,7 +32,7 @@ type Receipt struct {
 	File []byte           `json:"file"`      // in the format c2sp.org/tlog-proof: `dmalloc verify` checks it
 }
 
-// Receipt returns the proof of a change that was made with [WithReceipts]. It may be called at any time, and repeatedly.
+// Receipt returns the proof of a change that was made with client.WithReceipts. It may be called at any time, and repeatedly.
 //
 // Missing means that there is no such change. Unavailable means that too few of the company's owners answer: the change
 // remains in effect, and its receipt can be fetched later.
@@ -132,8 +41,8 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		return Receipt{}, err
 	}
 
-	pc.caller.Refresh(ctx)
-	d := pc.caller.Directory()
+	pc.rpc.Refresh(ctx)
+	d := pc.rpc.Directory()
 	c := d.Company(of.Company)
 	if c == nil || of.Company == 0 {
 		return Receipt{}, message.Errorf(message.Missing, "receipt %s does not exist: the heap has companies 1 to %d", of, len(d.Companies)-1)
@@ -160,7 +69,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 			break
 		}
 		if delay == signBackoff.Max { // the quick retries have failed, so the owners may have changed
-			current := rpc.CurrentDirectory(ctx, pc.caller).Company(c.ID)
+			current := pc.rpc.CurrentDirectory(ctx).Company(c.ID)
 			if !slices.Equal(voters(current), voters(c)) {
 				return pc.Receipt(ctx, of) // start again, because former owners will never sign
 			}
@@ -193,11 +102,11 @@ func (pc ProofClient) neverIssued(ctx context.Context, c *message.Company, keys 
 	if of.Generation < c.Generation {
 		return false
 	}
-	ctx, cancel := rpc.WithTimeout(ctx, pc.caller, rpc.StatusWait)
+	ctx, cancel := pc.rpc.WithTimeout(ctx, rpc.StatusWait)
 	defer cancel()
 
 	// An empty LOOK is a linearizable read, so its index is at least that of every change that has been acknowledged.
-	applied, err := rpc.Ask(ctx, pc.caller, c.ID, message.New(message.LOOK))
+	applied, err := pc.rpc.Ask(ctx, c.ID, message.New(message.LOOK))
 	if err != nil {
 		return false
 	}
@@ -214,9 +123,4 @@ func (pc ProofClient) neverIssued(ctx context.Context, c *message.Company, keys 
 		generation := tree.Origin.Generation
 		return generation > of.Generation || (generation == of.Generation && uint64(tree.Size) > of.Number)
 	})
-}
-
-// WithoutReceipts returns a context whose changes get no receipts, even if those of ctx do.
-func WithoutReceipts(ctx context.Context) context.Context {
-	return context.WithValue(ctx, receiptsKey{}, nil)
 }

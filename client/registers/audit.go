@@ -8,9 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/sys/wait"
@@ -38,10 +37,10 @@ func (rc RegisterClient) Liars(ctx context.Context) ([]health.Liar, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	if !rc.backend.Directory().Settings.Signed {
+	if !rc.rpc.Directory().Settings.Signed {
 		return nil, errUnsigned
 	}
-	rc.backend.Refresh(ctx)
+	rc.rpc.Refresh(ctx)
 	lastUsed := rc.shared.signer.lastUsed.Load() // the register that this client has last read or written, or nil
 	return rc.collectLiars(ctx, lastUsed), ctx.Err()
 }
@@ -55,14 +54,14 @@ func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterI
 	}
 
 	var stored []signed.Evidence // by the nodes
-	rpc.Broadcast(ctx, rc.backend, message.REGLIARS, func(_ message.NodeID, a *message.Message) {
+	rc.rpc.Broadcast(ctx, message.REGLIARS, func(_ message.NodeID, a *message.Message) {
 		var some []signed.Evidence
 		if err := json.Unmarshal(a.Data, &some); err != nil {
 			return
 		}
 		// A liar must not flood the client with evidence to verify, so ignore a list that is longer than twice the number of
 		// nodes.
-		if len(some) <= len(rc.backend.Directory().Nodes)*2 {
+		if len(some) <= len(rc.rpc.Directory().Nodes)*2 {
 			stored = append(stored, some...)
 		}
 	})
@@ -96,7 +95,7 @@ func AuditRegister(ctx context.Context, rc RegisterClient, id message.RegisterID
 // An audit stores only a value that is already certified, so it needs no writer key. Its errors are ignored, because a replica
 // that does not answer leaves no evidence.
 func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (found []signed.Evidence) {
-	limited, cancel := rpc.WithTimeout(ctx, rc.backend, auditTimeout)
+	limited, cancel := rc.rpc.WithTimeout(ctx, auditTimeout)
 	defer cancel()
 
 	read := signed.NewRead(rc.trust(), id, newNonce())
@@ -143,7 +142,7 @@ func (s *signer) throttleAccusations(all []signed.Evidence) (due []signed.Eviden
 
 // accuse sends each piece of evidence to the other replicas of its register.
 func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
-	ctx, cancel := rpc.WithTimeout(ctx, rc.backend, auditTimeout)
+	ctx, cancel := rc.rpc.WithTimeout(ctx, auditTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, e := range all {
@@ -153,7 +152,7 @@ func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
 			m.Data = message.JSON(e)
 			if to != e.Member {
 				// An error is ignored, because a replica that keeps lying will be accused again.
-				wg.Go(func() { _, _ = rc.backend.Call(ctx, to.Node, m, auditTimeout) })
+				wg.Go(func() { _, _ = rc.rpc.Call(ctx, to.Node, m, auditTimeout) })
 			}
 		}
 	}
@@ -163,10 +162,10 @@ func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
 // Forgive makes all nodes discard their evidence against one node. It returns the nodes that did not answer, which keep
 // theirs.
 func (rc RegisterClient) Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error) {
-	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(rc.backend, "forgiving a node")); err != nil {
+	if err := cmp.Or(scope.Refuse(ctx), idempotency.Refuse(rc.rpc, "forgiving a node")); err != nil {
 		return nil, err
 	}
-	d := rpc.CurrentDirectory(ctx, rc.backend)
+	d := rc.rpc.CurrentDirectory(ctx)
 	if !d.Settings.Signed {
 		return nil, errUnsigned
 	}
@@ -178,7 +177,7 @@ func (rc RegisterClient) Forgive(ctx context.Context, node message.NodeID) (miss
 	_ = wait.Each(d.Present(), func(n message.Node) error {
 		m := message.New(message.REGLIARS)
 		message.Set(m, message.LiarsRequest{Step: message.LiarsForgive, Node: uint64(node)})
-		a, err := rc.backend.Call(ctx, n.ID, m, diskQueryTimeout)
+		a, err := rc.rpc.Call(ctx, n.ID, m, diskQueryTimeout)
 		if err != nil || a.Status != message.Done {
 			mu.Lock()
 			defer mu.Unlock()

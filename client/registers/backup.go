@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
 	"dmalloc/internal/core/registers/signed"
@@ -32,7 +31,7 @@ const (
 // Unless pause is 0, each replica first pauses writes for as long as the directory has that epoch.
 func Addresses(ctx context.Context, rc RegisterClient, pause uint64) ([]uint64, error) {
 	for try := 1; ; try++ {
-		d, err := rc.backend.Decided(ctx)
+		d, err := rc.rpc.Decided(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -98,7 +97,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, 
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	if rpc.CurrentDirectory(ctx, rc.backend).Registers.Epoch > config.Epoch {
+	if rc.rpc.CurrentDirectory(ctx).Registers.Epoch > config.Epoch {
 		return nil, errMoved
 	}
 	unreachable := slices.DeleteFunc(slices.Clone(shard), hasListed)
@@ -118,7 +117,7 @@ func (rc RegisterClient) listMember(ctx context.Context, member message.Member, 
 		m.Value = listPage // the limit
 		m.Length = message.KnowsLayouts
 		m.SetRegisterPause(pause)
-		a, err := rc.backend.Call(ctx, member.Node, m, listTimeout)
+		a, err := rc.rpc.Call(ctx, member.Node, m, listTimeout)
 		if err == nil {
 			err = a.Err()
 		}
@@ -164,7 +163,7 @@ func ReadQuorum(ctx context.Context, rc RegisterClient, address, pause uint64) (
 
 // readQuorum is ReadQuorum for a register in any space.
 func (rc RegisterClient) readQuorum(ctx context.Context, id message.RegisterID, pause uint64) (Register, error) {
-	if rc.backend.Directory().Settings.Signed {
+	if rc.rpc.Directory().Settings.Signed {
 		return rc.readSigned(ctx, id)
 	}
 
@@ -192,7 +191,7 @@ func Overwrite(ctx context.Context, rc RegisterClient, address uint64, tag messa
 
 // overwrite is Overwrite for a register in any space.
 func (rc RegisterClient) overwrite(ctx context.Context, id message.RegisterID, tag message.Tag, value []byte) error {
-	if rc.backend.Directory().Settings.Signed {
+	if rc.rpc.Directory().Settings.Signed {
 		_, err := rc.writeSigned(ctx, id, value)
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
@@ -85,8 +85,8 @@ func (rc RegisterClient) newCoordinator(id message.RegisterID) *coordinator {
 	r.pause = 0
 	r.restores = false
 	r.begin = time.Now()
-	r.trace = rc.backend.Tracer()
-	r.writeAll = rc.backend.Directory().Settings.Acks == "all"
+	r.trace = rc.rpc.Tracer()
+	r.writeAll = rc.rpc.Directory().Settings.Acks == "all"
 	r.rank(r.begin) // fills in r.order
 	return r
 }
@@ -281,7 +281,7 @@ func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound
 			r.fail(got.q.To.Node, err)
 			return nil, false
 		}
-		Learn(r.rc, c)
+		r.rc.shared.learn(&c)
 		const refresh = false // so the context is not used
 		next = r.followConfig(context.Background(), refresh)
 		if len(next) > 0 {
@@ -317,7 +317,7 @@ func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound
 // again. If refresh is set, as it is after a long wait, followConfig first fetches the directory.
 func (r *coordinator) followConfig(ctx context.Context, refresh bool) []registers.Request {
 	if refresh {
-		r.rc.backend.Refresh(ctx)
+		r.rc.rpc.Refresh(ctx)
 	}
 	place := r.rc.placement()
 	if place.Epoch <= r.op.Epoch() {
@@ -428,7 +428,7 @@ func (r *coordinator) contextError(ctx context.Context) error {
 	var silent []message.NodeID
 	waiting := r.op.Waiting()
 	for _, m := range waiting {
-		if r.failed[m.Node] != nil || time.Since(r.roundStart) > r.rc.backend.NodeTimeout(m.Node) {
+		if r.failed[m.Node] != nil || time.Since(r.roundStart) > r.rc.rpc.NodeTimeout(m.Node) {
 			silent = append(silent, m.Node)
 		}
 	}
@@ -444,7 +444,7 @@ func (r *coordinator) contextError(ctx context.Context) error {
 			}
 		}
 	}
-	advice := r.rc.backend.Remedy(ctx, all, rpc.CheckNodes(silent))
+	advice := r.rc.rpc.Remedy(ctx, all, rpc.CheckNodes(silent))
 	return message.Errorf(message.Unavailable, "%s has no quorum: its replicas are on nodes %s (unreachable: %s); %s; %s",
 		registerName(r.id), rpc.NodeList(all), rpc.NodeList(silent), outcome, advice)
 }

@@ -34,7 +34,7 @@
 //     majority.
 //   - Labels such as REGISTER1 and SIGNED6 name the invariants of the two protocol packages.
 //
-// In the code, m is a request and a is its reply. Backend.Directory returns the cached directory, Decided reads the current one,
+// In the code, m is a request and a is its reply. rpc.Client.Directory returns the cached directory, Decided reads the current one,
 // and Refresh takes it from any node. scope.Refuse fails if the context carries a transaction or a snapshot, in which registers
 // cannot take part. A request's Length is set to message.KnowsLayouts to declare that the client knows how replicas are spread
 // over zones and hosts. A node of the previous release relies on that declaration.

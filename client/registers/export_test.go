@@ -1,7 +1,7 @@
 package registers
 
 import (
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -10,21 +10,15 @@ import (
 // WriterID returns the writer ID in this client's tags.
 func (rc RegisterClient) WriterID() message.ClientID { return rc.shared.writer }
 
-// offline is a Backend and a Transport whose nodes never answer, so a test delivers the replies itself.
-type offline struct {
-	Backend
-	dir *message.Directory
-}
+// offline is a carrier whose nodes never answer, so a test delivers the replies itself.
+type offline struct{ rpc.Carrier }
 
-func (o offline) Directory() *message.Directory                                     { return o.dir }
-func (offline) Tracer() func(rpc.Event)                                             { return nil }
 func (offline) Ask(message.NodeID, *message.Message, transport.Sink, uint64) uint64 { return 0 }
 func (offline) Forget(uint64)                                                       {}
+func (offline) SetDirectory(*message.Directory)                                     {}
 
 // offlineClient returns a client of a cluster in which each of the nodes replicates every register.
 func offlineClient(nodes int) RegisterClient {
-	o := offline{dir: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: nodes, Replicas: 3, Memory: 1 << 20, RegisterReplicas: nodes}, nil)}
-	rc := New(o, Config{Transport: o, Home: message.NoNode, Hedge: DefaultHedge})
-	Learn(rc, o.dir.Registers)
-	return rc
+	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: nodes, Replicas: 3, Memory: 1 << 20, RegisterReplicas: nodes}, nil)
+	return New(rpc.New(rpc.Config{Carrier: offline{}, Directory: d, Home: message.NoNode}), Config{})
 }

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/registers"
@@ -78,12 +78,12 @@ func (rc RegisterClient) askNode(ctx context.Context, node message.NodeID, m *me
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := rc.backend.Directory()
+	d := rc.rpc.Directory()
 	if d.Node(node) == nil {
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; node IDs range from 0 to %d", node, len(d.Nodes)-1)
 	}
 
-	a, err := rc.backend.Call(ctx, node, m, 5*time.Second)
+	a, err := rc.rpc.Call(ctx, node, m, 5*time.Second)
 	switch {
 	case ctx.Err() != nil || errors.Is(err, rpc.ErrSilent):
 		return nil, message.Errorf(message.Timeout, "node %s is not responding and may be paused; resume it, or use another node", node)
@@ -100,7 +100,7 @@ func (rc RegisterClient) RegisterPlace(ctx context.Context, address uint64) (Pla
 		return Placement{}, err
 	}
 
-	rc.backend.Refresh(ctx)
+	rc.rpc.Refresh(ctx)
 	place := rc.placement()
 	shard := ring.Shard(message.RegisterID{Address: address})
 	out := Placement{Address: address, Shard: shard, Epoch: place.Epoch}
@@ -117,7 +117,7 @@ func (rc RegisterClient) RegisterPlace(ctx context.Context, address uint64) (Pla
 		}
 	}
 
-	out.Signed = rc.backend.Directory().Settings.Signed
+	out.Signed = rc.rpc.Directory().Settings.Signed
 	if out.Signed {
 		liars := rc.collectLiars(ctx, &message.RegisterID{Address: address})
 		out.Liars = slices.DeleteFunc(liars, func(l health.Liar) bool {

@@ -66,7 +66,7 @@ func (req *request) cancel() {
 		req.backoff.Stop()
 		return
 	}
-	req.r.rc.shared.cfg.Transport.Forget(req.id)
+	req.r.rc.rpc.Config.Carrier.Forget(req.id)
 }
 
 // Alive implements transport.Sink. Registers do not request signs of life.
@@ -156,27 +156,15 @@ func (r *coordinator) allocRequest(q registers.Request) *request {
 	return free
 }
 
-// queueTracker is implemented by a Backend that knows about slow links.
-type queueTracker interface {
-	// TrackQueue takes a request for which Transport.Ask has returned id. The result reports whether the request or its reply may
-	// still be waiting for a slow link. It is always false on a fast one.
-	TrackQueue(to message.NodeID, id uint64, sentAt time.Time) (mayBeQueued func() bool)
-}
-
 // isQueued reports whether a copy of q would only lengthen the queue of a slow link.
 func (r *coordinator) isQueued(q registers.Request) bool {
-	tracker, ok := r.rc.backend.(queueTracker)
-	if !ok {
-		return false
-	}
-
 	return slices.ContainsFunc(r.requests, func(req *request) bool {
 		inFlight := req.inUse && !req.abandoned && req.backoff == nil
 		if !inFlight || req.q.To != q.To || req.q.ID != q.ID {
 			return false
 		}
 		if req.mayBeQueued == nil {
-			req.mayBeQueued = tracker.TrackQueue(q.To.Node, req.id, req.begin)
+			req.mayBeQueued = r.rc.rpc.TrackQueue(q.To.Node, req.id, req.begin)
 		}
 		return req.mayBeQueued()
 	})
@@ -214,7 +202,7 @@ func (r *coordinator) transmit(req *request, m *message.Message, now time.Time) 
 		r.traceMessage(m)
 	}
 	req.begin = now
-	req.id = r.rc.shared.cfg.Transport.Ask(to, m, req, 0)
+	req.id = r.rc.rpc.Config.Carrier.Ask(to, m, req, 0)
 }
 
 // close cancels the outstanding requests. If there were none, it returns the coordinator to the pool.

@@ -23,7 +23,7 @@ func StoredPieces(ctx context.Context, rc RegisterClient) map[message.RegisterID
 	var mu sync.Mutex // guards stored
 	stored := map[message.RegisterID]bool{}
 	// Errors are ignored, because the result is only a hint.
-	_ = wait.Each(rc.backend.Directory().Registers.Members, func(member message.Member) error {
+	_ = wait.Each(rc.rpc.Directory().Registers.Members, func(member message.Member) error {
 		pieces, err := rc.listPieces(ctx, member.Node)
 		mu.Lock()
 		defer mu.Unlock()
@@ -43,7 +43,7 @@ func (rc RegisterClient) listPieces(ctx context.Context, node message.NodeID) (p
 		m.SetRegister(message.RegisterID{Space: message.JobSpace, Address: from})
 		m.Value = listPage // the limit
 		m.Length = message.KnowsLayouts
-		a, err := rc.backend.Call(ctx, node, m, listTimeout)
+		a, err := rc.rpc.Call(ctx, node, m, listTimeout)
 		if err == nil {
 			err = a.Err()
 		}

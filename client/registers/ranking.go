@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/rtt"
+	"dmalloc/internal/client/rtt"
 	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
@@ -94,7 +94,7 @@ func (r *coordinator) rankOf(n message.NodeID, now time.Time, farLimit time.Dura
 		return rankSuspected
 	case cfg.Suspected != nil && cfg.Suspected(n):
 		return rankSuspected
-	case n == cfg.Home && cfg.HomeFirst:
+	case n == r.rc.rpc.Config.Home && r.rc.rpc.Config.HomeFirst:
 		return rankHome
 	case stats.rtt.Min() > farLimit && now.Sub(stats.lastReply) < suspicionPeriod:
 		// A node with an older estimate counts as healthy, so that it is asked and measured again.

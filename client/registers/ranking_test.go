@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/rtt"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/rtt"
 	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
@@ -58,7 +58,7 @@ func TestRank(t *testing.T) {
 	if r.rankOf(3, now, farThreshold) != rankHealthy {
 		t.Error("node 3 is far after it was slow once")
 	}
-	rc.shared.cfg.Home, rc.shared.cfg.HomeFirst = 1, true
+	rc.rpc.Config.Home, rc.rpc.Config.HomeFirst = 1, true
 	for range 4 {
 		r := rc.newCoordinator(message.RegisterID{Address: 7})
 		if order := all(r.order); order[0] != 1 {

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
 	"dmalloc/internal/core/registers/signed"
@@ -39,13 +39,13 @@ func (rc RegisterClient) RegisterMembers(ctx context.Context) (message.Registers
 // changed.
 func (rc RegisterClient) SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
 	// Under an idempotency key, Decide calls the second function instead of the first if an earlier attempt has already committed
-	// the change. Both must send through the Backend b that Decide passes, and Derive returns a client that does so.
-	_, err := idempotency.Decide(ctx, rc.backend, message.REGCHANGE,
-		func(b Backend) (struct{}, error) {
-			return struct{}{}, Derive(rc, b).reconfigure(ctx, nodes, progress)
+	// the change. Both must send through the client that Decide passes, and Derive returns a client that does so.
+	_, err := idempotency.Decide(ctx, rc.rpc, message.REGCHANGE,
+		func(cl *rpc.Client) (struct{}, error) {
+			return struct{}{}, Derive(rc, cl).reconfigure(ctx, nodes, progress)
 		},
-		func(b Backend, _ []byte) (struct{}, error) {
-			return struct{}{}, Derive(rc, b).awaitReconfiguration(ctx)
+		func(cl *rpc.Client, _ []byte) (struct{}, error) {
+			return struct{}{}, Derive(rc, cl).awaitReconfiguration(ctx)
 		})
 	return err
 }
@@ -58,7 +58,7 @@ var errRegistersMoving = message.Errorf(message.Timeout, "the registers are stil
 // awaitReconfiguration waits until no move is in progress. It is for a retry whose change an earlier attempt has committed.
 func (rc RegisterClient) awaitReconfiguration(ctx context.Context) error {
 	return rc.awaitMove(ctx, func(ctx context.Context) bool {
-		d, err := rc.backend.Decided(ctx)
+		d, err := rc.rpc.Decided(ctx)
 		return err == nil && len(d.Registers.Next) == 0
 	})
 }
@@ -85,9 +85,9 @@ func (rc RegisterClient) awaitMove(ctx context.Context, done func(context.Contex
 		//
 		// d is nil if Decided fails. So the members are taken from the cached directory, which Decided updates, and d is used
 		// only while err is nil.
-		d, err := rc.backend.Decided(ctx)
-		current := rc.backend.Directory().Registers.Members
-		next := rc.backend.Directory().Registers.Next
+		d, err := rc.rpc.Decided(ctx)
+		current := rc.rpc.Directory().Registers.Members
+		next := rc.rpc.Directory().Registers.Next
 		for _, members := range [][]message.Member{current, next} {
 			if err == nil && len(members) > 0 {
 				err = rc.checkNewMembers(ctx, d, nodesOf(members))
@@ -111,7 +111,7 @@ func nodesOf(members []message.Member) (nodes []message.NodeID) {
 
 // reconfigure commits a change of the membership, and waits until the registers have moved.
 func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
-	d, err := rc.backend.Decided(ctx)
+	d, err := rc.rpc.Decided(ctx)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 	m := message.New(message.REGCHANGE)
 	m.Data = message.JSON(nodes)
 	message.Set(m, message.RegChangeRequest{Epoch: d.Registers.Epoch}) // the change is Fenced if another one has come first
-	if err := rc.backend.Commit(ctx, m); err != nil {
+	if err := rc.rpc.ChangeDirectory(ctx, m); err != nil {
 		return err
 	}
 
@@ -179,7 +179,7 @@ func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directo
 	)
 	for _, to := range next.Members {
 		wg.Go(func() {
-			a, err := rc.backend.Call(ctx, to.Node, message.New(message.REGCONF), diskQueryTimeout)
+			a, err := rc.rpc.Call(ctx, to.Node, message.New(message.REGCONF), diskQueryTimeout)
 			if err == nil && a.Status == message.Done && a.Incarnation() == to.Incarnation {
 				mu.Lock()
 				reachable[to] = true

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
+	"dmalloc/internal/client/idempotency"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers"
 	"dmalloc/message"
@@ -56,24 +56,33 @@ func (s *sharedState) hedgeDelay(floor time.Duration) time.Duration {
 	return max(floor, min(4*mean, maxHedge))
 }
 
-// Learn adopts c if it is newer than the configuration that the client knows.
-func Learn(rc RegisterClient, c message.Registers) {
-	rc.shared.mu.Lock()
-	defer rc.shared.mu.Unlock()
-	if rc.shared.config.Epoch == 0 || c.Epoch > rc.shared.config.Epoch { // epoch 0: it knows none yet
-		rc.shared.config = c.Clone()
-		rc.shared.place = nil
+// learn adopts c if it is newer than the configuration that the client knows.
+func (s *sharedState) learn(c *message.Registers) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.adopt(c)
+}
+
+// adopt is learn for a caller that holds s.mu.
+func (s *sharedState) adopt(c *message.Registers) {
+	knowsNone := s.config.Epoch == 0
+	if knowsNone || c.Epoch > s.config.Epoch {
+		s.config = c.Clone()
+		s.place = nil
 	}
 }
 
-// placement computes the placement on first use, because that is expensive and most clients use no registers.
+// placement returns the placement of the newest configuration that the directory or a replica has shown. It computes that on first
+// use, because that is expensive and most clients use no registers.
 func (rc RegisterClient) placement() *ring.Placement {
-	rc.shared.mu.Lock()
-	defer rc.shared.mu.Unlock()
-	if rc.shared.place == nil {
-		rc.shared.place = ring.Place(rc.shared.config)
+	s := rc.shared
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.adopt(&rc.rpc.Unkeyed().Directory().Registers)
+	if s.place == nil {
+		s.place = ring.Place(s.config)
 	}
-	return rc.shared.place
+	return s.place
 }
 
 // ReadRegister reads the register with the given address. Registers are cells outside the heap that need no leader: they are
@@ -91,7 +100,7 @@ func (rc RegisterClient) ReadRegister(ctx context.Context, address uint64) (Regi
 // Read is ReadRegister for a register in any space, such as that of job modules. If the register is erased, it returns the tag
 // of the erasure together with NotWritten, because the next write must exceed that tag.
 func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Register, error) {
-	if rc.backend.Directory().Settings.Signed {
+	if rc.rpc.Directory().Settings.Signed {
 		return rc.readSigned(ctx, id)
 	}
 	for {
@@ -153,12 +162,12 @@ func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, valu
 			"the value for %s is reserved, because it marks an erased register; nothing was changed; write another value", id)
 	}
 
-	if rc.backend.Directory().Settings.Signed { // a signed tag is certified for one writer, so another process could not reuse it
-		if err := idempotency.Refuse(rc.backend, "writing a signed register"); err != nil {
+	if rc.rpc.Directory().Settings.Signed { // a signed tag is certified for one writer, so another process could not reuse it
+		if err := idempotency.Refuse(rc.rpc, "writing a signed register"); err != nil {
 			return message.Tag{}, err
 		}
 	}
-	if rc.backend.Key() != nil && len(value) <= message.MaxData { // Write refuses a value that is too long
+	if rc.rpc.Key() != nil && len(value) <= message.MaxData { // Write refuses a value that is too long
 		return rc.writeIdempotent(ctx, id, value)
 	}
 	return Write(ctx, rc, id, value)
@@ -169,9 +178,10 @@ func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, valu
 // the same tag again has no effect, however late it arrives.
 func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
 	// Use a key that is derived from the caller's. The label ties the pinned tag to this register and this value.
-	rc.backend = idempotency.Subkey(rc.backend, "register")
+	rc.rpc = rc.rpc.Subkey("register")
 	label := fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value))
-	tag, err := idempotency.Pin(ctx, rc.backend, label, func() (message.Tag, error) { return rc.chooseTag(ctx, id) })
+	tag, err := rc.chooseTag(ctx, id)
+	tag, err = idempotency.Pin(ctx, rc.rpc, label, idempotency.Lookup[message.Tag]{Value: tag, Err: err})
 	if err != nil {
 		return message.Tag{}, err
 	}
@@ -183,7 +193,7 @@ func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.Registe
 
 // Write is WriteRegister for a register in any space. It ignores the idempotency key.
 func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value []byte) (message.Tag, error) {
-	if rc.backend.Directory().Settings.Signed {
+	if rc.rpc.Directory().Settings.Signed {
 		return rc.writeSigned(ctx, id, value)
 	}
 	if len(value) > message.MaxData {

@@ -74,7 +74,7 @@ type refused struct{ error }
 
 func (refused) MaybeSent() bool { return false }
 
-// replicaCarrier is the client.Carrier to a replicaSet.
+// replicaCarrier is the rpc.Carrier to a replicaSet.
 type replicaCarrier struct{ *replicaSet }
 
 func (k replicaCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
@@ -150,10 +150,7 @@ func (k *replicaSet) set(what map[message.NodeID]bool, on bool, ids ...message.N
 func (k *replicaSet) client() *client.Heap { return k.clientWithHedge(0) }
 
 func (k *replicaSet) clientWithHedge(least time.Duration) *client.Heap {
-	h, err := client.New(client.Config{Carrier: replicaCarrier{k}, Home: message.NoNode, Directory: k.dir, Hedge: least})
-	if err != nil {
-		k.t.Fatal(err)
-	}
+	h := client.New(client.Config{Carrier: replicaCarrier{k}, Home: message.NoNode, Directory: k.dir, Hedge: least})
 	return h
 }
 
@@ -252,10 +249,7 @@ func TestRegisterDeadlineBlamesOnlyWithEvidence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newReplicaSet(t, 3, 3)
 		open := func(attempt time.Duration) *client.Heap {
-			h, err := client.New(client.Config{Carrier: replicaCarrier{k}, Directory: k.dir, Attempt: attempt})
-			if err != nil {
-				t.Fatal(err)
-			}
+			h := client.New(client.Config{Carrier: replicaCarrier{k}, Directory: k.dir, Attempt: attempt})
 			return h
 		}
 		h := open(time.Hour)
@@ -427,7 +421,7 @@ func TestFrozenReplicaCostsOneHedge(t *testing.T) {
 	}
 }
 
-// instantCarrier is a client.Carrier to replicas that all have the same value and answer immediately.
+// instantCarrier is a rpc.Carrier to replicas that all have the same value and answer immediately.
 type instantCarrier struct {
 	value []byte
 }
@@ -446,10 +440,7 @@ func (c instantCarrier) Ask(_ message.NodeID, m *message.Message, s transport.Si
 }
 
 func instantHeap(tb testing.TB) *client.Heap {
-	h, err := client.New(client.Config{Carrier: instantCarrier{[]byte("sixteen bytes...")}, Directory: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Memory: 1 << 20, RegisterReplicas: 3}, nil)})
-	if err != nil {
-		tb.Fatal(err)
-	}
+	h := client.New(client.Config{Carrier: instantCarrier{[]byte("sixteen bytes...")}, Directory: ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Memory: 1 << 20, RegisterReplicas: 3}, nil)})
 	return h
 }
 

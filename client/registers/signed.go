@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/transport/sigcache"
 	"dmalloc/message"
@@ -68,7 +68,7 @@ func newNonce() (n signed.Nonce) {
 // trust returns the members and keys of the newest known directory.
 func (rc RegisterClient) trust() *signed.Trust {
 	s := rc.shared.signer
-	d := rc.backend.Directory()
+	d := rc.rpc.Directory()
 	for {
 		old := s.trust.Load()
 		if old != nil && old.Directory >= d.Epoch { // old.Directory is the epoch of the directory that old was built from
@@ -214,7 +214,7 @@ func CopyRegister(ctx context.Context, rc RegisterClient, id message.RegisterID,
 		return message.Tag{}, err
 	}
 	if rc.trust().Registers.Epoch < epoch {
-		rpc.CurrentDirectory(ctx, rc.backend) // updates the cached directory, and so the trust
+		rc.rpc.CurrentDirectory(ctx) // updates the cached directory, and so the trust
 	}
 	t := rc.trust()
 	if t.Registers.Epoch != epoch {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/sys/stall"
@@ -54,7 +54,7 @@ type signedReply struct {
 func (rc RegisterClient) runAndAccuse(ctx context.Context, op *signed.Operation, writes bool) (signed.Record, error) {
 	err := rc.runSigned(ctx, op, writes)
 	if due := rc.shared.signer.throttleAccusations(op.Evidence()); len(due) > 0 {
-		rc.backend.Background(func(ctx context.Context) { rc.accuse(ctx, due) })
+		rc.rpc.Background(func(ctx context.Context) { rc.accuse(ctx, due) })
 	}
 	if err != nil {
 		return signed.Record{}, err
@@ -73,7 +73,7 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 		op:       op,
 		writes:   writes,
 		begin:    time.Now(),
-		trace:    rc.backend.Tracer(),
+		trace:    rc.rpc.Tracer(),
 		replies:  make(chan signedReply, 4*signed.MaxReplicas),
 		timer:    time.NewTimer(minResendInterval),
 		refused:  map[message.NodeID]message.Code{},
@@ -85,7 +85,7 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 	// Replies can be verified only with the keys of their replicas. If one of those is unknown, look for a newer directory.
 	t := rc.trust()
 	if slices.ContainsFunc(op.Waiting(), func(m message.Member) bool { return !t.Knows(m) }) {
-		rc.backend.Refresh(ctx)
+		rc.rpc.Refresh(ctx)
 	}
 	op.Follow(rc.trust()) // adopts a newer configuration, if there is one
 
@@ -152,7 +152,7 @@ func (r *signedCoordinator) send() {
 			r.traceMessage(&m)
 		}
 
-		cancel := r.rc.backend.Start(to.Node, &m, func(a *message.Message, err error) {
+		cancel := r.rc.rpc.Start(to.Node, &m, func(a *message.Message, err error) {
 			if err != nil {
 				return // the request is resent
 			}
@@ -208,9 +208,9 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 		r.backoff = max(r.backoff, minResendInterval)
 	}
 	if r.backoff >= maxResendInterval {
-		rpc.LearnNewestDirectory(ctx, rc.backend)
+		rc.rpc.LearnNewestDirectory(ctx)
 	} else if r.backoff >= minResendInterval || rejections > signed.MaxFaulty(rc.trust().Registers.Replicas) {
-		rc.backend.Refresh(ctx)
+		rc.rpc.Refresh(ctx)
 	}
 	r.backoff = refusalBackoff.Next(r.backoff)
 
@@ -242,7 +242,7 @@ func (r *signedCoordinator) contextError(ctx context.Context) error {
 	why := "" // the first refusal of a replica that is lacking
 	overdue := false
 	for _, m := range r.op.Waiting() {
-		overdue = overdue || time.Since(r.roundStart) > r.rc.backend.NodeTimeout(m.Node)
+		overdue = overdue || time.Since(r.roundStart) > r.rc.rpc.NodeTimeout(m.Node)
 		silent = append(silent, m.Node)
 		if a := r.refusals[m.Node]; a != nil && why == "" {
 			cause, _, _ := strings.Cut(a.Text, ";") // the rest, such as "nothing was changed", is true only of that node
@@ -258,7 +258,7 @@ func (r *signedCoordinator) contextError(ctx context.Context) error {
 	slices.Sort(silent)
 	silent = slices.Compact(silent)
 	quorum := signed.Quorum(r.rc.trust().Registers.Replicas)
-	advice := r.rc.backend.Remedy(ctx, all, "run `status` to check those nodes")
+	advice := r.rc.rpc.Remedy(ctx, all, "run `status` to check those nodes")
 	return canceledOrUnavailable(ctx, "%s has no quorum: it needs %d of its replicas on nodes %s (unreachable or lying: %s)%s; %s",
 		registerName(q.Register), quorum, rpc.NodeList(all), rpc.NodeList(silent), why, advice)
 }

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/sys/wait"
@@ -33,7 +33,7 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 		return err
 	}
 	s := rc.shared.signer
-	if !rc.backend.Directory().Settings.Signed {
+	if !rc.rpc.Directory().Settings.Signed {
 		return nil
 	}
 	if rc.trust().MayWrite(rc.Writer()) == nil { // the key is already listed
@@ -52,8 +52,8 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 	}
 
 	w := message.Writer{Key: rc.Writer(), Name: fmt.Sprintf("%.12s (%d)", filepath.Base(os.Args[0]), os.Getpid())}
-	if rc.shared.cfg.InNode { // the client runs inside a node, and Home is that node
-		w.Node = &rc.shared.cfg.Home
+	if rc.rpc.Config.InNode { // the client runs inside a node, and Home is that node
+		w.Node = &rc.rpc.Config.Home
 	}
 	s.listed.Store(true) // for Close; set it first, because the change may commit even if it returns an error
 	if err := rc.changeWriter(ctx, message.KeyRegister, w); err != nil {
@@ -71,9 +71,9 @@ func (rc RegisterClient) changeWriter(ctx context.Context, step uint64, w messag
 	m := message.New(message.REGKEY)
 	m.Value = step
 	m.Data = message.JSON(w)
-	err := rc.backend.Commit(ctx, m)
+	err := rc.rpc.ChangeDirectory(ctx, m)
 	if err == nil && step != message.KeyUnregister {
-		_, err = rc.backend.Decided(ctx)
+		_, err = rc.rpc.Decided(ctx)
 	}
 	return err
 }
@@ -93,7 +93,7 @@ func (rc RegisterClient) Writers(ctx context.Context) ([]message.Writer, error) 
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	d := rpc.CurrentDirectory(ctx, rc.backend)
+	d := rc.rpc.CurrentDirectory(ctx)
 	if !d.Settings.Signed {
 		return nil, errUnsigned
 	}
@@ -111,7 +111,7 @@ func (rc RegisterClient) BanWriter(ctx context.Context, key message.PublicKey) e
 
 	// The ban has started a new epoch. It takes effect when a quorum of every shard has stored the configuration of that epoch.
 	for {
-		config := rc.backend.Directory().Registers
+		config := rc.rpc.Directory().Registers
 		acked := rc.fence(ctx, config)
 		_, lacksQuorum := ring.ShardWithoutQuorum(config, signed.Quorum, func(m message.Member) bool { return acked[m] })
 		if !lacksQuorum {
@@ -120,7 +120,7 @@ func (rc RegisterClient) BanWriter(ctx context.Context, key message.PublicKey) e
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			return canceledOrUnavailable(ctx, "writer %.8s is blocked, but too few replicas have received the change, and it can still write until they do; run `status` to see which nodes are unreachable", key.Writer())
 		}
-		rc.backend.Refresh(ctx)
+		rc.rpc.Refresh(ctx)
 	}
 }
 
@@ -136,7 +136,7 @@ func (rc RegisterClient) fence(ctx context.Context, config message.Registers) ma
 	_ = wait.Each(config.Members, func(to message.Member) error { // has records the failures
 		m := message.New(message.REGCONF)
 		m.Data = message.JSON(config)
-		a, err := rc.backend.Call(ctx, to.Node, m, rpc.StatusRetry)
+		a, err := rc.rpc.Call(ctx, to.Node, m, rpc.StatusRetry)
 		replied := err == nil && a.Status == message.Done
 		stored := replied && a.Incarnation() == to.Incarnation && a.RegisterEpoch() >= config.Epoch
 		has[slices.Index(config.Members, to)] = stored

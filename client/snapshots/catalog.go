@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/sys/wait"
@@ -15,7 +15,7 @@ import (
 
 // Snapshots lists the cluster's snapshots in the order in which they were taken or loaded.
 func (sc SnapshotClient) Snapshots(ctx context.Context) ([]message.Snapshot, error) {
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -39,10 +39,10 @@ const listTimeout = time.Minute
 func (sc SnapshotClient) addToList(ctx context.Context, op message.Op, change any) error {
 	ctx, done := wait.Step(ctx)
 	defer done()
-	limited, cancel := rpc.WithTimeout(ctx, sc.backend, listTimeout)
+	limited, cancel := sc.rpc.WithTimeout(ctx, listTimeout)
 	defer cancel()
 
-	err := rpc.Change(limited, sc.backend, op, change)
+	err := sc.rpc.Change(limited, op, change)
 	hitFixedLimit := err != nil && limited.Err() != nil && ctx.Err() == nil
 	if hitFixedLimit {
 		return message.Errorf(message.Timeout, "the directory did not confirm the snapshot within the fixed limit of %.0f s; "+
@@ -56,8 +56,8 @@ func (sc SnapshotClient) addToList(ctx context.Context, op message.Op, change an
 func (sc SnapshotClient) DropSnapshot(ctx context.Context, id string) error {
 	m := message.New(message.FORGET) // removes the snapshot from the directory's list
 	m.Data = []byte(id)
-	return idempotency.Once(ctx, sc.backend, message.FORGET, func(b Backend) error {
-		d, err := b.Decided(ctx)
+	return idempotency.Once(ctx, sc.rpc, message.FORGET, func(cl *rpc.Client) error {
+		d, err := cl.Decided(ctx)
 		if err != nil {
 			return err
 		}
@@ -65,7 +65,7 @@ func (sc SnapshotClient) DropSnapshot(ctx context.Context, id string) error {
 			return message.Errorf(message.Busy, "snapshot %.8s is needed until the registers of snapshot %.8s are restored; "+
 				"nothing was changed; run `status` to check on that restore", id, r.Undo.Undoes)
 		}
-		return b.Commit(ctx, m)
+		return cl.ChangeDirectory(ctx, m)
 	})
 }
 
@@ -79,7 +79,7 @@ func (sc SnapshotClient) Past(ctx context.Context, id string) (*past.Heap, error
 		return nil, err
 	}
 
-	d := sc.backend.Directory()
+	d := sc.rpc.Directory()
 	var nodes []message.NodeID
 	for _, n := range d.Present() {
 		nodes = append(nodes, n.ID)

@@ -58,7 +58,7 @@ func (c CheckResult) Finding() string {
 // whole snapshot, as a restore would. If data is permanently lost, the result lists the affected allocations and the error is
 // Corrupt.
 func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckResult, err error) {
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	if err != nil {
 		return c, err
 	}

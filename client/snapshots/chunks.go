@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -91,7 +91,7 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 		m := message.New(message.FETCH)
 		m.Data = image.AppendNames(nil, names)
 		timeout := rpc.StatusTimeout << silent[n] // doubles each time that the node does not answer
-		a, err := r.sc.backend.Call(r.ctx, n, m, timeout)
+		a, err := r.sc.rpc.Call(r.ctx, n, m, timeout)
 		if r.ctx.Err() != nil {
 			return nil, r.ctx.Err()
 		}

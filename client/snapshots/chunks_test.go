@@ -6,19 +6,19 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/rpctest"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
 
 // busyHolder is a cluster in which only node 1 has a chunk. That node refuses the first requests as busy.
 type busyHolder struct {
-	Backend
 	chunk    image.Piece
 	refusals int
 }
 
-func (b *busyHolder) Call(_ context.Context, n message.NodeID, m *message.Message, _ time.Duration) (*message.Message, error) {
+func (b *busyHolder) answer(_ context.Context, n message.NodeID, m *message.Message) (*message.Message, error) {
 	if n != 1 {
 		return m.Answer(message.Missing, ""), nil
 	}
@@ -34,7 +34,7 @@ func TestChunkReaderWaitsForBusyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		chunk := image.Piece{Kind: image.Bytes, Body: []byte("the only copy")}
 		get := func(refusals int) ([]image.Piece, error) {
-			sc := New(&busyHolder{chunk: chunk, refusals: refusals})
+			sc := clientOf(&busyHolder{chunk: chunk, refusals: refusals})
 			return NewChunkReader(t.Context(), sc, []message.NodeID{0, 1, 2}).Get([]image.Name{chunk.Name()})
 		}
 		if got, err := get(maxBusyAttempts - 1); err != nil || got[0].Name() != chunk.Name() {
@@ -49,18 +49,17 @@ func TestChunkReaderWaitsForBusyNode(t *testing.T) {
 // pausedFirst is a busyHolder whose node 0 does not answer.
 type pausedFirst struct{ *busyHolder }
 
-func (p pausedFirst) Call(ctx context.Context, n message.NodeID, m *message.Message, wait time.Duration) (*message.Message, error) {
+func (p pausedFirst) answer(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error) {
 	if n == 0 {
-		time.Sleep(wait)
-		return nil, rpc.ErrSilent
+		return rpctest.Silence(ctx)
 	}
-	return p.busyHolder.Call(ctx, n, m, wait)
+	return p.busyHolder.answer(ctx, n, m)
 }
 
 func TestChunkReaderWaitsForSilentNodeOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		chunk, begin := image.Piece{Kind: image.Bytes, Body: []byte("a page")}, time.Now()
-		r := NewChunkReader(t.Context(), New(pausedFirst{&busyHolder{chunk: chunk}}), []message.NodeID{0, 1})
+		r := NewChunkReader(t.Context(), clientOf(pausedFirst{&busyHolder{chunk: chunk}}), []message.NodeID{0, 1})
 		for range 100 {
 			if _, err := r.Get([]image.Name{chunk.Name()}); err != nil {
 				t.Fatal(err)

@@ -3,36 +3,47 @@ package snapshots
 import (
 	"context"
 
-	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/locks"
+	"dmalloc/client/mapped"
+	"dmalloc/client/names"
+	"dmalloc/client/registers"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/message"
 )
 
-// Backend is what snapshots need from the rest of the client.
-type Backend interface {
-	idempotency.Caller
-	// Settle commits or aborts a transaction that is prepared in company, according to the decision of its home company.
-	Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error
-	// SaveMapped writes the dirty pages of mapped allocations in these companies to the log. It reports whether there were
-	// mappings and all of them were saved.
-	SaveMapped(ctx context.Context, companies []message.Company) bool
-	// HeldNames returns the names in d that belong in a snapshot of these companies, which must be frozen.
-	HeldNames(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error)
-	// HeldLocks lists the locks, whose company must be frozen.
-	HeldLocks(ctx context.Context) ([]message.HeldLock, error)
-	// RegisterAddresses lists, in order, every register that has been written, and possibly some that are being written.
-	// With Unavailable, it returns those that it found.
-	// Unless pause is 0, the replicas first pause writes for as long as the directory has that epoch.
-	RegisterAddresses(ctx context.Context, pause uint64) ([]uint64, error)
-	// ReadQuorum reads a register linearizably. With NotWritten, it returns the tag of an erased register.
-	// pause is as in RegisterAddresses.
-	ReadQuorum(ctx context.Context, address, pause uint64) ([]byte, message.Tag, error)
-	// Overwrite writes a register under the given tag.
-	Overwrite(ctx context.Context, address uint64, tag message.Tag, value []byte) error
-}
-
 // SnapshotClient takes, lists, checks, exports and restores snapshots. client.Heap embeds it, so programs call its methods on a
 // Heap. It is safe for concurrent use.
-type SnapshotClient struct{ backend Backend }
+type SnapshotClient struct {
+	rpc      *rpc.Client
+	contents *Contents
+}
 
-// New returns a client that sends its requests through b.
-func New(b Backend) SnapshotClient { return SnapshotClient{b} }
+// Contents are the clients of what a snapshot has besides the images of the companies. They have no idempotency key.
+type Contents struct {
+	Tables    *kv.Store
+	Names     names.NameClient
+	Locks     locks.LockClient
+	Mapped    mapped.MapClient
+	Registers registers.RegisterClient
+}
+
+// New returns a client that sends its requests through cl.
+func New(cl *rpc.Client, c Contents) SnapshotClient { return SnapshotClient{cl, &c} }
+
+// Derive returns a client like sc that sends its requests through cl.
+func Derive(sc SnapshotClient, cl *rpc.Client) SnapshotClient { return SnapshotClient{cl, sc.contents} }
+
+// heldLocks lists the locks, whose company must be frozen.
+func (sc SnapshotClient) heldLocks(ctx context.Context) (held []message.HeldLock, err error) {
+	for from := ""; ; {
+		page, next, err := sc.contents.Locks.Locks(ctx, from, 0)
+		for _, l := range page {
+			held = append(held, message.HeldLock{Name: l.Name, Holder: l.Holder, LeftMS: uint64(l.Left.Milliseconds())})
+		}
+		if err != nil || next == "" {
+			return held, err
+		}
+		from = next
+	}
+}

@@ -13,9 +13,12 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/scope"
+	"dmalloc/client/mapped"
+	"dmalloc/client/names"
+	"dmalloc/internal/client/commit"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/sys/wait"
@@ -78,12 +81,12 @@ func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without .
 
 	// Decide calls run, unless an earlier attempt under the same idempotency key has already committed KEEP. It then calls resume
 	// with the data of that commit, which is the snapshot's entry in the list.
-	run := func(b Backend) (CreateResult, error) { return New(b).create(ctx, row, without...) }
-	resume := func(_ Backend, data []byte) (s CreateResult, err error) {
+	run := func(cl *rpc.Client) (CreateResult, error) { return Derive(sc, cl).create(ctx, row, without...) }
+	resume := func(_ *rpc.Client, data []byte) (s CreateResult, err error) {
 		err = json.Unmarshal(data, &s.Snapshot)
 		return s, err
 	}
-	return idempotency.Decide(ctx, sc.backend, message.KEEP, run, resume)
+	return idempotency.Decide(ctx, sc.rpc, message.KEEP, run, resume)
 }
 
 // create calls tryCreate, and repeats that if the registers or the companies have to be captured again.
@@ -221,7 +224,7 @@ func (sc SnapshotClient) cut(
 		// pages. If there were mappings and all were saved, try again at once.
 		code := message.CodeOf(err)
 		freezeRefused := len(s.unreachable) > 0 || code == message.Leased
-		if try == 1 && freezeRefused && sc.backend.SaveMapped(ctx, s.companies) {
+		if try == 1 && freezeRefused && mapped.Save(ctx, sc.contents.Mapped, s.companies) {
 			continue
 		}
 
@@ -251,7 +254,7 @@ func (sc SnapshotClient) tryCut(
 	defer cancel()
 	defer func() { err = explainFreezeTimeout(ctx, err, sc.freezeSlack()) }()
 
-	s.dir, err = sc.backend.Decided(freeze)
+	s.dir, err = sc.rpc.Decided(freeze)
 	if err != nil {
 		return s, err
 	}
@@ -310,7 +313,7 @@ func (sc SnapshotClient) tryCut(
 }
 
 // freezeSlack returns how much longer the steps of a freeze may take in a slow cluster.
-func (sc SnapshotClient) freezeSlack() time.Duration { return 4 * rpc.Slack(sc.backend) }
+func (sc SnapshotClient) freezeSlack() time.Duration { return 4 * sc.rpc.Slack() }
 
 // freezeContext limits an attempt to pause writes to freezeTimeout, or to the caller's step timeout if that is shorter.
 func (sc SnapshotClient) freezeContext(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -336,7 +339,7 @@ func explainFreezeTimeout(caller context.Context, err error, slack time.Duration
 // readMetadata reads the directory again while the companies are frozen, so that names and tables belong to the same instant
 // as the data.
 func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) error {
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	if err != nil {
 		return err
 	}
@@ -345,13 +348,13 @@ func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) err
 		return message.Errorf(message.Stale, "a company was added, restored or recovered while the snapshot was starting; try again")
 	}
 	s.dir = d
-	s.names, err = sc.backend.HeldNames(ctx, s.dir, s.companies)
+	s.names, err = names.InSnapshot(ctx, sc.contents.Names, s.dir, s.companies)
 	return err
 }
 
 // releaseFreeze releases the freeze in all companies, even if ctx has ended. It returns the IDs of those that did not answer.
 func (sc SnapshotClient) releaseFreeze(ctx context.Context, s consistentCut) (silent []string) {
-	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), sc.backend, maxFreezeMS*time.Millisecond)
+	ctx, cancel := sc.rpc.WithTimeout(context.WithoutCancel(ctx), maxFreezeMS*time.Millisecond)
 	defer cancel()
 	_ = sc.broadcastStep(ctx, &s, message.SnapRelease, 0) // on failure, the cluster ends the freeze
 	return s.silent
@@ -370,7 +373,7 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 			m.Value = step
 			m.Token = s.token
 			m.Length = length
-			a, err := sc.backend.Do(ctx, companies[i].ID, m)
+			a, err := sc.rpc.Do(ctx, companies[i].ID, m)
 			if err == nil {
 				prepared[i] = a.SnapReply().Prepared // the number of the company's prepared transactions
 				err = a.Err()
@@ -415,7 +418,7 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 // or commits while all companies are frozen.
 func (sc SnapshotClient) settlePrepared(ctx context.Context, s consistentCut) error {
 	return wait.Each(s.inDoubt, func(c message.CompanyID) error {
-		a, err := sc.backend.Do(ctx, c, message.New(message.LOOK)) // a LOOK without data lists the prepared transactions
+		a, err := sc.rpc.Do(ctx, c, message.New(message.LOOK)) // a LOOK without data lists the prepared transactions
 		if err == nil {
 			err = a.Err()
 		}
@@ -424,7 +427,7 @@ func (sc SnapshotClient) settlePrepared(ctx context.Context, s consistentCut) er
 		}
 
 		doubts, err := message.ParseDoubts(a.Data) // each has a prepared transaction, and the home company that decides it
-		settle := func(d message.Doubt) error { return sc.backend.Settle(ctx, c, d.Home, d.Txn) }
+		settle := func(d message.Doubt) error { return commit.Settle(ctx, sc.rpc, c, d.Home, d.Txn) }
 		for batch := range slices.Chunk(doubts, settleBatchSize) {
 			err = cmp.Or(err, wait.Each(batch, settle))
 		}

@@ -44,8 +44,8 @@
 //   - A joining owner is a learner, which does not count toward a majority.
 //   - A company's receipt tree is the Merkle tree of its receipts. A restore passes it on to the next generation.
 //
-// In the code, Backend.Directory returns the cached directory, and Backend.Decided reads the current one. wait.Report tells the
-// user of progress. idempotency.Decide(ctx, b, op, run, resume) calls run, unless an earlier attempt under the same idempotency
+// In the code, rpc.Client.Directory returns the cached directory, and Decided reads the current one. wait.Report tells the
+// user of progress. idempotency.Decide(ctx, cl, op, run, resume) calls run, unless an earlier attempt under the same idempotency
 // key has already committed op in the directory. It then calls resume with the data of that commit.
 //
 // # Invariants

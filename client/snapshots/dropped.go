@@ -9,12 +9,6 @@ import (
 	"dmalloc/message"
 )
 
-// tableBackend is a Backend that knows which tables are being dropped.
-type tableBackend interface {
-	// WholeTables returns those of the tables that no reachable company has marked as dropped.
-	WholeTables(ctx context.Context, all []message.Table) []message.Table
-}
-
 // wholeTables returns the tables of d, except those whose drop had begun when the images were captured. The manifest omits
 // those, so that a reader of only the manifest does not count them. After a restore, the leaders delete their remaining keys.
 func (sc SnapshotClient) wholeTables(
@@ -23,14 +17,13 @@ func (sc SnapshotClient) wholeTables(
 	companies []message.CompanyID,
 	images []image.Name,
 ) []message.Table {
-	live, ok := sc.backend.(tableBackend)
-	if !ok || len(d.Tables) == 0 {
+	if len(d.Tables) == 0 {
 		return d.Tables
 	}
 
 	// A drop begins by setting the table's marker key, which is never removed. A table without a marker now therefore had none
 	// at the cut. For the other tables, look for the marker in the images.
-	whole := live.WholeTables(ctx, d.Tables)
+	whole := sc.contents.Tables.WithoutDropped(ctx, d.Tables...)
 	suspects := slices.DeleteFunc(slices.Clone(d.Tables), func(t message.Table) bool { return hasTable(whole, t) })
 	var nodes []message.NodeID
 	for _, n := range d.Present() {

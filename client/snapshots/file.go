@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/snapshots/image"
@@ -67,7 +67,7 @@ func (sc SnapshotClient) SaveSnapshot(
 
 	// Silence the progress reports of the chunk readers, because the bytes written to w are a better measure.
 	ctx = wait.WithProgress(ctx, func(string, ...any) {})
-	d := sc.backend.Directory()
+	d := sc.rpc.Directory()
 	var base image.Name
 	var known image.Names // the chunks of base, which the file omits
 	if since != "" {
@@ -135,7 +135,7 @@ func (sc SnapshotClient) chunkNames(
 // the manifest.
 func (sc SnapshotClient) sourceNodes(d *message.Directory, id message.CompanyID) []message.NodeID {
 	all := ring.SnapshotNodes(d, id)
-	for _, n := range d.From(sc.backend.Home()) { // all nodes, starting with the user's
+	for _, n := range d.From(sc.rpc.Home()) { // all nodes, starting with the user's
 		if !slices.Contains(all, n.ID) {
 			all = append(all, n.ID)
 		}
@@ -179,19 +179,19 @@ func (r *progressCounter) Read(p []byte) (int, error) {
 // cluster's list, even if it was listed before. It returns when a majority of each company's owners has it. progress, which may
 // be nil, receives the amount read and then what the import is waiting for.
 func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (f File, err error) {
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	if err != nil {
 		return f, err
 	}
 	// Refuse a full list before the upload. A request with an idempotency key goes on, because it may be a retry whose own
 	// snapshot has filled the list.
-	if len(d.Snapshots) >= message.MaxSnapshots && sc.backend.Key() == nil {
+	if len(d.Snapshots) >= message.MaxSnapshots && sc.rpc.Key() == nil {
 		return f, message.Errorf(message.OutOfMemory, "the cluster has reached the limit of %d snapshots; remove one with `snap rm ID`", len(d.Snapshots))
 	}
 
 	// Upload the file's chunks to one node, preferably the user's. The other nodes fetch them once the snapshot is listed.
 	var nodes []message.NodeID
-	for _, n := range d.From(sc.backend.Home()) {
+	for _, n := range d.From(sc.rpc.Home()) {
 		nodes = append(nodes, n.ID)
 	}
 	u, err := sc.newUploader(ctx, nodes)
@@ -227,9 +227,9 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 
 	// Decide calls run, unless an earlier attempt under the same idempotency key has listed the snapshot. It then calls resume with
 	// the entry that was listed, and only the wait for the copies remains.
-	run := func(b Backend) (File, error) { return New(b).commitImport(ctx, u, file, f, progress) }
-	resume := func(b Backend, data []byte) (File, error) {
-		sc := New(b)
+	run := func(cl *rpc.Client) (File, error) { return Derive(sc, cl).commitImport(ctx, u, file, f, progress) }
+	resume := func(cl *rpc.Client, data []byte) (File, error) {
+		sc := Derive(sc, cl)
 		if err := json.Unmarshal(data, &f.Snapshot); err != nil {
 			return f, err
 		}
@@ -240,7 +240,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	}
 	// Derive the idempotency key from the snapshot's ID too. The caller has not read the file, so it may use one key for two
 	// files.
-	return idempotency.Decide(ctx, idempotency.Subkey(sc.backend, f.ID), message.KEEP, run, resume)
+	return idempotency.Decide(ctx, sc.rpc.Subkey(f.ID), message.KEEP, run, resume)
 }
 
 // isListed reports whether one of the snapshots has this ID.
@@ -258,7 +258,7 @@ func (sc SnapshotClient) commitImport(
 	f File,
 	progress func(string),
 ) (File, error) {
-	d, err := sc.backend.Decided(ctx) // the upload may have taken long
+	d, err := sc.rpc.Decided(ctx) // the upload may have taken long
 	if err != nil {
 		return f, err
 	}
@@ -338,7 +338,7 @@ func (sc SnapshotClient) newUploader(ctx context.Context, nodes []message.NodeID
 
 	last := error(message.Errorf(message.Unavailable, "no node is reachable"))
 	for _, u.node = range nodes {
-		_, err := sc.backend.Call(ctx, u.node, message.New(message.TEST), rpc.StatusTimeout) // a ping, to skip a dead node quickly
+		_, err := sc.rpc.Call(ctx, u.node, message.New(message.TEST), rpc.StatusTimeout) // a ping, to skip a dead node quickly
 		if err == nil {
 			// An empty batch with no chunks before it opens the upload. That may take long if the node has to create its store.
 			err = u.notify(ctx, message.StoreChunks, 0, stallTimeout)
@@ -383,7 +383,7 @@ func (u *uploader) request(step uint64, data []byte, before uint64) *message.Mes
 
 // notify sends a STORE without data.
 func (u *uploader) notify(ctx context.Context, step, before uint64, limit time.Duration) error {
-	a, err := u.sc.backend.Call(ctx, u.node, u.request(step, nil, before), limit)
+	a, err := u.sc.rpc.Call(ctx, u.node, u.request(step, nil, before), limit)
 	if err != nil {
 		return err
 	}
@@ -495,7 +495,7 @@ func pendingPart(d *message.Directory, parts []message.CompanyID, copies []*mess
 func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, progress func(string)) error {
 	id := file.ID.String()
 	parts, _ := past.Parts(file.Record, file.Images)
-	mon := sc.monitor(ctx, sc.backend.Directory().Present(), task{id: id})
+	mon := sc.monitor(ctx, sc.rpc.Directory().Present(), task{id: id})
 	defer mon.stop()
 	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode) // ends when no node has made progress for stallTimeout
 	defer cancel()
@@ -505,7 +505,7 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 	defer func() { endStep() }() // in a closure, because the loop replaces endStep
 
 	for {
-		d := sc.backend.Directory()
+		d := sc.rpc.Directory()
 		pending, blocked := pendingPart(d, parts, sc.copiesOf(ctx, d, id))
 		if pending == "" {
 			return nil

@@ -6,25 +6,25 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/message"
 )
 
 // inventory returns each node's copies of all snapshots.
 func (sc SnapshotClient) inventory(ctx context.Context, d *message.Directory, timeout time.Duration) [][]message.Copy {
-	return askKept[[]message.Copy](ctx, sc.backend, d, nil, timeout)
+	return askKept[[]message.Copy](ctx, sc.rpc, d, nil, timeout)
 }
 
 // copiesOf returns each node's copy of one snapshot. Its cost does not depend on the number or the size of the snapshots.
 func (sc SnapshotClient) copiesOf(ctx context.Context, d *message.Directory, id string) []*message.Copy {
-	return askKept[*message.Copy](ctx, sc.backend, d, []byte(id), rpc.StatusTimeout)
+	return askKept[*message.Copy](ctx, sc.rpc, d, []byte(id), rpc.StatusTimeout)
 }
 
 // askKept asks every node for its copy of the snapshot id, or for all its copies if id is nil. The result is indexed by node, and
 // nil for nodes that do not answer within timeout.
 func askKept[T []message.Copy | *message.Copy](
 	ctx context.Context,
-	b Backend,
+	cl *rpc.Client,
 	d *message.Directory,
 	id []byte,
 	timeout time.Duration,
@@ -35,7 +35,7 @@ func askKept[T []message.Copy | *message.Copy](
 		wg.Go(func() {
 			m := message.New(message.KEPT)
 			m.Data = id
-			a, err := b.Call(ctx, n.ID, m, timeout)
+			a, err := cl.Call(ctx, n.ID, m, timeout)
 			if err != nil || a.Status != message.Done {
 				return
 			}

@@ -6,29 +6,23 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpctest"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 
-// storingNodes is a Backend whose nodes store company 1 at once, except for the silent ones, which never answer.
+// storingNodes are nodes that store company 1 at once, except for the silent ones, which never answer.
 type storingNodes struct {
-	Backend
 	silent map[message.NodeID]bool
 }
 
-func (b storingNodes) Call(ctx context.Context, n message.NodeID, m *message.Message, wait time.Duration) (*message.Message, error) {
+func (b storingNodes) answer(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error) {
 	if !b.silent[n] {
 		a := m.Answer(message.Done, "")
 		a.Data = message.JSON(message.Copy{Companies: []message.CompanyID{1}})
 		return a, nil
 	}
-	select {
-	case <-time.After(wait):
-		return nil, rpc.ErrSilent
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return rpctest.Silence(ctx)
 }
 
 // A node that is cut off does not delay a snapshot that majorities have stored.
@@ -36,7 +30,7 @@ func TestStoreDoesNotWaitForSilentMinority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
 		nodes := storingNodes{silent: map[message.NodeID]bool{0: true}}
-		sc := New(nodes)
+		sc := clientOf(nodes)
 		cut, begin := consistentCut{dir: d, companies: d.Companies[1:2]}, time.Now()
 		if underReplicated := sc.broadcastManifest(t.Context(), cut, nil); len(underReplicated) > 0 || time.Since(begin) != storeGrace {
 			t.Errorf("after %v of simulated time, companies %v lack a majority", time.Since(begin), underReplicated)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -28,9 +29,9 @@ var errStalled = message.Errorf(message.Unavailable, "no progress for %v; run `s
 // Each waiting request has a timer of stallTimeout, which cancels it (whileAdvancing). One goroutine for each node polls the
 // node's work counter (poll), and restarts the timers of the requests to that node whenever the counter has grown (advance).
 type monitor struct {
-	backend Backend
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+	rpc    *rpc.Client
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 
 	mu      sync.Mutex                     // guards what follows
 	waiting map[*time.Timer]message.NodeID // the timers of whileAdvancing, each with the node whose progress resets it
@@ -55,7 +56,7 @@ func (t task) request() *message.Message {
 // monitor starts polling nodes. The caller must call stop.
 func (sc SnapshotClient) monitor(ctx context.Context, nodes []message.Node, t task) *monitor {
 	ctx, cancel := context.WithCancel(ctx)
-	m := &monitor{backend: sc.backend, cancel: cancel, waiting: map[*time.Timer]message.NodeID{}}
+	m := &monitor{rpc: sc.rpc, cancel: cancel, waiting: map[*time.Timer]message.NodeID{}}
 	if t.doing != "" {
 		wait.Report(ctx, "%s", t.doing)
 	}
@@ -74,7 +75,7 @@ func (m *monitor) stop() {
 func (m *monitor) poll(ctx context.Context, node message.NodeID, t task) {
 	var first, last *uint64 // the counter in the first and in the latest reply
 	for wait.Sleep(ctx, monitorPoll) {
-		a, err := m.backend.Call(ctx, node, t.request(), stallTimeout/4)
+		a, err := m.rpc.Call(ctx, node, t.request(), stallTimeout/4)
 		if err != nil || a.Status != message.Done {
 			continue
 		}
@@ -142,7 +143,7 @@ func (m *monitor) whileAdvancing(ctx context.Context, node message.NodeID) (cont
 func (m *monitor) call(ctx context.Context, node message.NodeID, q *message.Message) (*message.Message, error) {
 	advancing, cancel := m.whileAdvancing(ctx, node)
 	defer cancel()
-	a, err := m.backend.Call(advancing, node, q, math.MaxInt64) // only the context limits the wait
+	a, err := m.rpc.Call(advancing, node, q, math.MaxInt64) // only the context limits the wait
 	if err == nil {
 		return a, a.Err()
 	}

@@ -11,10 +11,11 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/client/registers"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
-	"dmalloc/internal/core/registers"
+	core "dmalloc/internal/core/registers"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/sys/wait"
@@ -76,7 +77,7 @@ func (c capturedRegisters) close() {
 func (sc SnapshotClient) captureRegisters(ctx context.Context, planned *message.Directory) (c capturedRegisters, err error) {
 	deciding, cancel := sc.freezeContext(ctx) // nothing is frozen yet, but this read has the same time limit as a freeze
 	defer cancel()
-	d, err := sc.backend.Decided(deciding)
+	d, err := sc.rpc.Decided(deciding)
 	if err != nil {
 		return c, explainFreezeTimeout(ctx, err, sc.freezeSlack())
 	}
@@ -94,18 +95,18 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context, planned *message.
 	if planned != nil && directory.PausesRegisters(planned) {
 		pause = planned.Epoch
 	}
-	addresses, err := sc.backend.RegisterAddresses(ctx, pause)
+	addresses, err := registers.Addresses(ctx, sc.contents.Registers, pause)
 	if err != nil {
 		// If the list has no quorum and no register is known to be written, the caller may go on without the registers.
 		c.unused = message.CodeOf(err) == message.Unavailable && len(addresses) == 0 && d.RegistersUnused()
 		return c, unreadable(err)
 	}
-	if len(addresses) == 0 && d.Format() < registers.FirstErasingFormat { // older nodes would miscount the copies of an empty set
+	if len(addresses) == 0 && d.Format() < core.FirstErasingFormat { // older nodes would miscount the copies of an empty set
 		return c, nil
 	}
 
 	nodes := ring.SnapshotNodes(d, message.RegisterPart)
-	if i := slices.Index(nodes, sc.backend.Home()); i > 0 { // prefer the user's node
+	if i := slices.Index(nodes, sc.rpc.Home()); i > 0 { // prefer the user's node
 		nodes[0], nodes[i] = nodes[i], nodes[0]
 	}
 
@@ -179,8 +180,9 @@ func (sc SnapshotClient) uploadRegisters(
 		values := make([][]byte, len(batch))
 		hasValue := make([]bool, len(batch))
 		tags := make([]message.Tag, len(batch))
-		err := eachRegister(ctx, len(batch), func(ctx context.Context, i int) (err error) {
-			values[i], tags[i], err = sc.backend.ReadQuorum(ctx, batch[i], pause)
+		err := eachRegister(ctx, len(batch), func(ctx context.Context, i int) error {
+			r, err := registers.ReadQuorum(ctx, sc.contents.Registers, batch[i], pause)
+			values[i], tags[i] = r.Value, r.Tag
 			hasValue[i] = err == nil
 			if message.CodeOf(err) == message.NotWritten {
 				return nil // it is erased, or its first write has not reached a quorum
@@ -279,7 +281,7 @@ func (sc SnapshotClient) prepareRegisters(
 // checkErasable refuses a restore that must erase a register while nodes of the previous release may run. They would serve the
 // tombstone as a value. current and restored are the sorted addresses of the registers before and after the restore.
 func checkErasable(d *message.Directory, current, restored []uint64) error {
-	if d.Format() >= registers.FirstErasingFormat {
+	if d.Format() >= core.FirstErasingFormat {
 		return nil
 	}
 	for _, address := range current {
@@ -297,7 +299,7 @@ func RestoreRegisters(ctx context.Context, sc SnapshotClient, plan message.Resto
 	if plan.RegisterTS == 0 { // there are no registers to restore
 		return nil
 	}
-	d := sc.backend.Directory()
+	d := sc.rpc.Directory()
 	err := sc.writeRegisters(ctx, plan)
 	if err == nil {
 		err = sc.recordEnd(ctx, plan)
@@ -343,7 +345,7 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 		}
 		err := eachRegister(ctx, len(batch), func(ctx context.Context, i int) error {
 			tag := message.Tag{TS: plan.RegisterTS, Writer: writer, Op: written + uint64(i) + 1}
-			return sc.backend.Overwrite(ctx, batch[i].Address, tag, batch[i].Value)
+			return registers.Overwrite(ctx, sc.contents.Registers, batch[i].Address, tag, batch[i].Value)
 		})
 		written += uint64(len(batch))
 		batch = batch[:0]
@@ -367,8 +369,8 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 // openUndo opens the undo snapshot of a restore, which determines the registers to erase. It returns nil if none can be erased.
 // Only a client of the previous release causes that, by restoring in format 9 or by removing the undo snapshot too early.
 func (sc SnapshotClient) openUndo(ctx context.Context, plan message.Restore) (*past.Heap, error) {
-	d, err := sc.backend.Decided(ctx)
-	if err != nil || d.Format() < registers.FirstErasingFormat || !isListed(d.Snapshots, plan.Undo.ID) {
+	d, err := sc.rpc.Decided(ctx)
+	if err != nil || d.Format() < core.FirstErasingFormat || !isListed(d.Snapshots, plan.Undo.ID) {
 		return nil, err
 	}
 	return sc.Past(ctx, plan.Undo.ID)
@@ -387,7 +389,7 @@ func restoreWrites(restored, undo *past.Heap) iter.Seq2[past.Register, error] {
 			return
 		}
 		for address, err := range undo.RegistersNotIn(restored) {
-			if !yield(past.Register{Address: address, Value: []byte(registers.Tombstone)}, err) {
+			if !yield(past.Register{Address: address, Value: []byte(core.Tombstone)}, err) {
 				return
 			}
 		}
@@ -397,10 +399,10 @@ func restoreWrites(restored, undo *past.Heap) iter.Seq2[past.Register, error] {
 // checkLatest fails if the registers are signed and another restore has followed this one. Signed writes cannot choose their tags,
 // so those of this restore would overwrite the later one's.
 func (sc SnapshotClient) checkLatest(ctx context.Context, plan message.Restore) error {
-	if !sc.backend.Directory().Settings.Signed {
+	if !sc.rpc.Directory().Settings.Signed {
 		return nil
 	}
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	if err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/directory"
@@ -71,9 +71,11 @@ var restoreBackoff = backoff.Exponential{First: retryBackoff, Max: 4 * time.Seco
 // Missing means that there is no such snapshot, or that the reachable nodes do not have all of it intact. OutOfMemory means that
 // the nodes have too little memory, that the list of snapshots is full, or that too many locks are held; nothing was changed.
 func (sc SnapshotClient) Restore(ctx context.Context, id string) (RestoreResult, error) {
-	return idempotency.Decide(ctx, sc.backend, message.RESTORE,
-		func(b Backend) (RestoreResult, error) { return New(b).restoreWithRetry(ctx, id) },
-		func(b Backend, data []byte) (RestoreResult, error) { return New(b).resumeRestore(ctx, data) })
+	return idempotency.Decide(ctx, sc.rpc, message.RESTORE,
+		func(cl *rpc.Client) (RestoreResult, error) { return Derive(sc, cl).restoreWithRetry(ctx, id) },
+		func(cl *rpc.Client, data []byte) (RestoreResult, error) {
+			return Derive(sc, cl).resumeRestore(ctx, data)
+		})
 }
 
 // resumeRestore finishes a restore that another attempt with the same key has committed. data is that attempt's plan.
@@ -82,7 +84,7 @@ func (sc SnapshotClient) resumeRestore(ctx context.Context, data []byte) (Restor
 	if err := json.Unmarshal(data, &plan); err != nil || plan.Undo == nil {
 		return RestoreResult{}, err
 	}
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	if err == nil {
 		err = sc.awaitServing(ctx, d)
 	}
@@ -131,7 +133,7 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 func (sc SnapshotClient) pauseDirectory(ctx context.Context, d *message.Directory) *monitor {
 	t := task{id: noSnapshot, token: directory.PauseToken(d)}
 	// A poll with this token starts the pause. Send one now, because the monitor's first poll comes only after a delay.
-	rpc.BroadcastMessage(ctx, sc.backend, t.request(), func(message.NodeID, *message.Message) {})
+	sc.rpc.BroadcastMessage(ctx, t.request(), func(message.NodeID, *message.Message) {})
 	return sc.monitor(ctx, d.Present(), t)
 }
 
@@ -140,7 +142,7 @@ func (sc SnapshotClient) pauseDirectory(ctx context.Context, d *message.Director
 // attempt.
 func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, plan *message.Restore) (r RestoreResult, err error) {
 	// Step 1. Check everything that can be checked while applications still run.
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -170,7 +172,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	pause := sc.pauseDirectory(ctx, d)
 	defer pause.stop()
 	wait.Sleep(ctx, time.Duration(try-1)*retryBackoff) // a change from just before the pause may be slow to commit
-	d, err = sc.backend.Decided(ctx)
+	d, err = sc.rpc.Decided(ctx)
 	if err == nil && d.Epoch != plan.Epoch { // the directory has changed since the plan was made, so plan again
 		err = checkRestorable(d, id)
 		if err == nil {
@@ -281,7 +283,7 @@ func (sc SnapshotClient) keepLocks(
 	if !slices.Contains(failed, message.LockCompany) {
 		listing, cancel := sc.freezeContext(ctx)
 		defer cancel()
-		if held, err = sc.backend.HeldLocks(listing); err != nil {
+		if held, err = sc.heldLocks(listing); err != nil {
 			return fmt.Errorf("list the locks: %w", err)
 		}
 	}
@@ -301,7 +303,7 @@ func (sc SnapshotClient) finishRestore(ctx context.Context, plan message.Restore
 		return err
 	}
 	for {
-		d, err := sc.backend.Decided(ctx)
+		d, err := sc.rpc.Decided(ctx)
 		if err == nil && !d.Reindexing() {
 			return nil
 		}
@@ -335,7 +337,7 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 	var d *message.Directory
 	fenceErr := sc.fenceRestores(ctx, "")
 	if fenceErr == nil {
-		d, fenceErr = sc.backend.Decided(ctx)
+		d, fenceErr = sc.rpc.Decided(ctx)
 	}
 	if fenceErr != nil && plan.RegisterTS != 0 && !directory.FinishesRestores(s.dir) {
 		return fmt.Errorf("%w; the outcome is unknown, and writes are blocked until the directory responds; then repeat the restore, because the registers have not been restored", err)
@@ -368,7 +370,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 	lastHealthy := begin // the last time at which cause was ""
 	d := before          // the newest directory that could be read
 	for {
-		decided, err := sc.backend.Decided(ctx)
+		decided, err := sc.rpc.Decided(ctx)
 		if err == nil {
 			d = decided
 		}
@@ -412,8 +414,8 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 func (sc SnapshotClient) nodeStatuses(ctx context.Context, d *message.Directory) []message.NodeStatus {
 	statuses := make([]message.NodeStatus, len(d.Nodes))
 	_ = wait.Each(d.Present(), func(n message.Node) error {
-		rpc.Knows(ctx, sc.backend, n.ID, d) // a node with an older directory fetches this one
-		statuses[n.ID] = rpc.NodeStatus(ctx, sc.backend, n.ID)
+		sc.rpc.Knows(ctx, n.ID, d) // a node with an older directory fetches this one
+		statuses[n.ID] = sc.rpc.NodeStatus(ctx, n.ID)
 		return nil
 	})
 	return statuses
@@ -489,7 +491,7 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 	if err := sc.fenceRestores(ctx, ""); err != nil {
 		return err
 	}
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	if err != nil {
 		return err
 	}
@@ -500,7 +502,7 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 	m := message.New(message.SNAP)
 	m.Value = message.SnapRelease
 	m.Token = token
-	a, err := sc.backend.Do(ctx, company, m)
+	a, err := sc.rpc.Do(ctx, company, m)
 	if err == nil {
 		err = a.Err()
 	}
@@ -518,5 +520,5 @@ func (sc SnapshotClient) fenceRestores(ctx context.Context, finished string) err
 	m := message.New(message.RESTORE)
 	m.Value = message.RestoreCancel
 	m.Data = []byte(finished)
-	return sc.backend.Commit(ctx, m)
+	return sc.rpc.ChangeDirectory(ctx, m)
 }

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
@@ -87,9 +87,9 @@ func TestFreezeTimeoutDoesNotAdviseMoreTime(t *testing.T) {
 }
 
 // manySnapshots is a cluster whose nodes cannot list all their snapshots in time.
-type manySnapshots struct{ Backend }
+type manySnapshots struct{}
 
-func (manySnapshots) Call(_ context.Context, _ message.NodeID, m *message.Message, _ time.Duration) (*message.Message, error) {
+func (manySnapshots) answer(_ context.Context, _ message.NodeID, m *message.Message) (*message.Message, error) {
 	if len(m.Data) == 0 {
 		return nil, context.DeadlineExceeded
 	}
@@ -100,7 +100,7 @@ func (manySnapshots) Call(_ context.Context, _ message.NodeID, m *message.Messag
 
 func TestRestoreDoesNotListAllSnapshots(t *testing.T) {
 	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
-	plan, err := New(manySnapshots{}).planRestore(t.Context(), d, &past.Heap{})
+	plan, err := clientOf(manySnapshots{}).planRestore(t.Context(), d, &past.Heap{})
 	if err != nil || len(plan.Companies[0].Founders) != 3 {
 		t.Errorf("got %+v, %v; want three founders", plan.Companies, err)
 	}
@@ -108,12 +108,11 @@ func TestRestoreDoesNotListAllSnapshots(t *testing.T) {
 
 // fetchingOwner is a cluster whose node 0 has the snapshot of company 1 only after a while.
 type fetchingOwner struct {
-	Backend
 	done     time.Time
 	advances bool
 }
 
-func (f fetchingOwner) Call(_ context.Context, n message.NodeID, m *message.Message, _ time.Duration) (*message.Message, error) {
+func (f fetchingOwner) answer(_ context.Context, n message.NodeID, m *message.Message) (*message.Message, error) {
 	c, a := message.Copy{Companies: []message.CompanyID{1}, Work: new(uint64)}, m.Answer(message.Done, "")
 	if left := time.Until(f.done); n == 0 && left > 0 {
 		if c.Companies = nil; f.advances {
@@ -128,7 +127,7 @@ func TestRestoreWaitsWhileAnOwnerFetches(t *testing.T) {
 	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
 	for advances, founders := range map[bool]int{true: 3, false: 2} {
 		synctest.Test(t, func(t *testing.T) {
-			sc := New(fetchingOwner{done: time.Now().Add(5 * foundersTimeout), advances: advances})
+			sc := clientOf(fetchingOwner{done: time.Now().Add(5 * foundersTimeout), advances: advances})
 			r, _ := sc.planRestore(t.Context(), d, oneCompany(t)) // the capacity check fails, because the image is a dummy
 			if len(r.Companies) != 1 || len(r.Companies[0].Founders) != founders {
 				t.Errorf("the owner advances: %v; the plan is %+v, expected %d founders", advances, r.Companies, founders)

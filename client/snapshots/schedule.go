@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
@@ -24,8 +24,8 @@ func (sc SnapshotClient) Schedule(ctx context.Context, s message.Schedule) error
 			return err
 		}
 	}
-	return idempotency.Once(ctx, sc.backend, message.SCHEDULE, func(b Backend) error {
-		return rpc.Change(ctx, b, message.SCHEDULE, s)
+	return idempotency.Once(ctx, sc.rpc, message.SCHEDULE, func(cl *rpc.Client) error {
+		return cl.Change(ctx, message.SCHEDULE, s)
 	})
 }
 
@@ -36,7 +36,7 @@ func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) e
 		return err
 	}
 
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	if err != nil {
 		return err
 	}

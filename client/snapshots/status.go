@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
@@ -76,11 +76,11 @@ func StatusExcept(ctx context.Context, sc SnapshotClient, except message.NodeID)
 
 // listWithCopies does not count the copies of a node that does not answer within timeout.
 func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.NodeID, timeout time.Duration) ([]Status, error) {
-	d, err := sc.backend.Decided(ctx)
+	d, err := sc.rpc.Decided(ctx)
 	// If the directory (company 0) is down and the caller accepts gaps, use the cached copy, which may lack the latest
 	// snapshots.
 	if err != nil && listing.From(ctx).Skip(0) {
-		d = sc.backend.Directory()
+		d = sc.rpc.Directory()
 		err = nil
 	}
 	if err != nil || len(d.Snapshots) == 0 {
@@ -88,7 +88,7 @@ func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.Node
 	}
 
 	// timeout applies to each call, and limited to the listing as a whole.
-	limited, cancel := rpc.WithTimeout(ctx, sc.backend, max(timeout, inventoryTimeout))
+	limited, cancel := sc.rpc.WithTimeout(ctx, max(timeout, inventoryTimeout))
 	defer cancel()
 	inventory := sc.inventory(limited, d, timeout)
 	if except != message.NoNode {

@@ -7,31 +7,31 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/client/rpctest"
 	"dmalloc/message"
 )
 
 // slowNodes is a cluster in which every node has the snapshot "a", and takes delay to say so.
 type slowNodes struct {
-	Backend
 	delay time.Duration
 }
 
-func (slowNodes) Decided(context.Context) (*message.Directory, error) {
-	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
+func withSnapshot() *message.Directory {
+	d := rpctest.Directory()
 	d.Snapshots = []message.Snapshot{{ID: "a", Companies: 1, Added: 9}}
-	return d, nil
+	return d
 }
 
-func (s slowNodes) Call(ctx context.Context, _ message.NodeID, m *message.Message, wait time.Duration) (*message.Message, error) {
+func (s slowNodes) client() SnapshotClient {
+	return New(rpctest.New(withSnapshot(), rpctest.Serving(withSnapshot(), s.answer)), Contents{})
+}
+
+func (s slowNodes) answer(ctx context.Context, _ message.NodeID, m *message.Message) (*message.Message, error) {
 	select {
 	case <-time.After(s.delay):
 		a := m.Answer(message.Done, "")
 		a.Data = message.JSON([]message.Copy{{ID: "a", Companies: []message.CompanyID{1}}})
 		return a, nil
-	case <-time.After(wait):
-		return nil, rpc.ErrSilent
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -40,7 +40,7 @@ func (s slowNodes) Call(ctx context.Context, _ message.NodeID, m *message.Messag
 // A repair waits for nodes that are busy with their own check. A listing does not.
 func TestRepairWaitsForSlowNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sc := New(slowNodes{delay: 10 * time.Second})
+		sc := slowNodes{delay: 10 * time.Second}.client()
 		if all, err := StatusExcept(t.Context(), sc, 1); err != nil || all[0].Copies != 2 {
 			t.Errorf("before a repair: %+v, %v; want the copies of the 2 other nodes", all, err)
 		}
@@ -51,7 +51,7 @@ func TestRepairWaitsForSlowNodes(t *testing.T) {
 }
 
 func TestUnknownIsNotZero(t *testing.T) {
-	d, _ := slowNodes{}.Decided(t.Context())
+	d := withSnapshot()
 	has, lacks := []message.Copy{{ID: "a", Companies: []message.CompanyID{1}, Alone: 7}}, []message.Copy{}
 	measuring := []message.Copy{{ID: "a", Companies: []message.CompanyID{1}, AloneUnknown: true}}
 	for want, inventory := range map[string][][]message.Copy{

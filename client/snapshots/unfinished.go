@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"dmalloc/client/registers"
 	"dmalloc/message"
 )
 
@@ -15,12 +16,6 @@ import (
 //
 // The record is a message.Restore. Its Undo is the undo snapshot, Undo.Undoes is the ID of the snapshot that is being restored,
 // and RegisterTS is the timestamp of the restored registers, or 0 if there are none.
-
-// noteBackend is a Backend that has notes. Package registers has the functions with the same names.
-type noteBackend interface {
-	ReadNote(ctx context.Context, number uint32) ([]byte, error)
-	EraseNote(ctx context.Context, number uint32) error
-}
 
 // noteNumber returns the number of the note of the restore that has this undo snapshot.
 func noteNumber(undo string) uint32 { return crc32.ChecksumIEEE([]byte(undo)) }
@@ -53,13 +48,9 @@ func FindUnfinished(d *message.Directory, read NoteReader) (*message.Restore, er
 // noteReader reads notes from a quorum.
 func (sc SnapshotClient) noteReader(ctx context.Context) NoteReader {
 	return func(number uint32) ([]byte, error) {
-		notes, ok := sc.backend.(noteBackend)
-		if !ok {
-			return nil, nil
-		}
 		ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 		defer cancel()
-		return notes.ReadNote(ctx, number)
+		return registers.ReadNote(ctx, sc.contents.Registers, number)
 	}
 }
 
@@ -89,5 +80,5 @@ func (sc SnapshotClient) recordEnd(ctx context.Context, plan message.Restore) er
 
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
-	return sc.backend.(noteBackend).EraseNote(ctx, noteNumber(plan.Undo.ID))
+	return registers.EraseNote(ctx, sc.contents.Registers, noteNumber(plan.Undo.ID))
 }

@@ -5,7 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -14,7 +15,10 @@ import (
 // Their listings and their status then count only intact copies. If ctx ends first, the nodes continue, so a later call finishes
 // sooner.
 func VerifyCopies(ctx context.Context, sc SnapshotClient, id string) error {
-	d := sc.backend.Directory()
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
+	d := sc.rpc.Directory()
 	if len(d.Snapshots) == 0 {
 		return nil
 	}

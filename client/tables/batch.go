@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/batch"
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/batch"
+	"dmalloc/internal/client/kv"
 	"dmalloc/message"
 )
 

@@ -13,9 +13,9 @@ import (
 	"io/fs"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/text"
@@ -141,7 +141,7 @@ func (tc *TableClient) load(
 		if err != nil {
 			return row, err
 		}
-		st = idempotency.Subkey(st, string(sum[:]))
+		st = st.Subkey(string(sum[:]))
 	}
 
 	begun := false // the stream can be read only once, so an upload must not start again
@@ -227,7 +227,7 @@ func putChunked(
 	var chunkErr error // why a chunk could not be stored
 	probes := probes{}
 	defer func() {
-		cleanup, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), st, rpc.CleanupTimeout)
+		cleanup, cancel := st.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 		defer cancel()
 		switch {
 		case stored == nil: // no manifest was sent
@@ -263,7 +263,7 @@ func putChunked(
 
 		index := len(m.chunkHashes)
 		m.chunkHashes = append(m.chunkHashes, sha256.Sum256(chunk[:n]))
-		chunkErr = probes.put(ctx, idempotency.Unkeyed(st), s, chunkKey(s, &m, index), chunk[:n], kind)
+		chunkErr = probes.put(ctx, st.Unkeyed(), s, chunkKey(s, &m, index), chunk[:n], kind)
 		if message.CodeOf(chunkErr) == message.OutOfMemory && !message.IsDiskFull(chunkErr) {
 			// Reword the error, which names a chunk's key that the user has never seen.
 			chunkErr = message.Errorf(message.OutOfMemory,
@@ -292,22 +292,19 @@ func putChunked(
 	row = TableRow{Key: sum.String(), Type: kind, Size: m.size}
 
 	// Return the outcome that an earlier attempt has recorded, if there is one.
-	keyed := idempotency.Subkey(st, row.Key)
-	if keyed.Key() != nil {
-		var found bool
-		row.Version, found, err = idempotency.Recall[uint64](ctx, keyed, idempotency.ResultLabel)
-		if found || err != nil {
-			return row, err
-		}
+	keyed := st.Subkey(row.Key)
+	if version, found, err := idempotency.EarlierResult[uint64](ctx, keyed.Client); found || err != nil {
+		row.Version = version
+		return row, err
 	}
 
-	// Steps 2 to 4. PinResult runs the function and, under an idempotency key, records its outcome. multistep.Interrupted keeps
+	// Steps 2 to 4. StoreResult runs the function and, under an idempotency key, records its outcome. multistep.Interrupted keeps
 	// an error that follows the put of the manifest from claiming that nothing was changed.
-	row.Version, err = idempotency.PinResult(ctx, keyed, func() (version uint64, err error) {
+	row.Version, err = idempotency.StoreResult(ctx, keyed.Client, func() (version uint64, err error) {
 		if chunkErr != nil {
 			return 0, chunkErr
 		}
-		if err := probes.check(ctx, idempotency.Unkeyed(st), s); err != nil {
+		if err := probes.check(ctx, st.Unkeyed(), s); err != nil {
 			return 0, err
 		}
 
@@ -317,7 +314,7 @@ func putChunked(
 			// putContent stores the manifest only if the key is absent. Otherwise it returns the existing key's version.
 			version, err = putContent(ctx, keyed, s, stored, m.encode(), kind|chunkedFlag)
 			if err == nil {
-				version, err = replaceIncomplete(ctx, idempotency.Unkeyed(st), s, stored, &m, version)
+				version, err = replaceIncomplete(ctx, st.Unkeyed(), s, stored, &m, version)
 				err = multistep.Interrupted(err, multistep.OutcomeUnknown)
 			}
 		}
@@ -325,7 +322,7 @@ func putChunked(
 			return version, err
 		}
 
-		err = probes.confirm(ctx, idempotency.Unkeyed(st), s, stored, &m) // removes the manifest again if chunks were lost
+		err = probes.confirm(ctx, st.Unkeyed(), s, stored, &m) // removes the manifest again if chunks were lost
 		return version, multistep.Interrupted(err, multistep.OutcomeUnknown)
 	})
 	return row, err
@@ -349,7 +346,7 @@ func replaceIncomplete(
 	chunked := k.Version != 0 && IsChunked(k.Kind) // the Kind of an absent key is not a type number
 	fromOtherUpload := chunked && !bytes.Equal(k.Data, m.encode())
 	// Generations is 0 in a cluster that was never restored or recovered, and so cannot have lost chunks in this way.
-	if !fromOtherUpload || rpc.CurrentDirectory(ctx, st).Generations() == 0 {
+	if !fromOtherUpload || st.CurrentDirectory(ctx).Generations() == 0 {
 		return version, nil
 	}
 
@@ -400,7 +397,7 @@ func digestMismatchError(is, key string) error {
 // deleteChunks deletes all chunks of an upload. A put of nil deletes a key.
 func deleteChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest) error {
 	for i := range m.chunkHashes {
-		if _, err := idempotency.Unkeyed(st).Put(ctx, s, chunkKey(s, m, i), nil, 0, kv.AnyVersion); err != nil {
+		if _, err := st.Unkeyed().Put(ctx, s, chunkKey(s, m, i), nil, 0, kv.AnyVersion); err != nil {
 			return err
 		}
 	}

@@ -2,10 +2,10 @@ package tables
 
 import (
 	"context"
-	"sync"
 
-	"dmalloc/client/internal/keywatch"
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/keywatch"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/sys/syncmap"
 	"dmalloc/message"
 )
 
@@ -13,7 +13,7 @@ import (
 type TableClient struct {
 	store    *kv.Store
 	watches  *keywatch.Hub
-	contents sync.Map // by value type, the *Content that references inside decoded values are bound to
+	contents syncmap.Map // by value type, the *Content that references inside decoded values are bound to
 }
 
 // New returns a TableClient that works through store. It is for package client.
@@ -47,3 +47,6 @@ func missingKeyError(name, key string) error {
 	return message.Errorf(message.Missing,
 		"table %s has no key %s; run `kv ls %s` to list its keys", name, message.Quote(key), name)
 }
+
+// Derive returns a TableClient that works through store, and shares the watches of from.
+func Derive(from *TableClient, store *kv.Store) TableClient { return New(store, from.watches) }

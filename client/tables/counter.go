@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 )
 
 // TableCounter is the state of a key after an increment.

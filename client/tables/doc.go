@@ -14,7 +14,7 @@
 // A read or change of one key is linearizable, and each page of a listing shows one instant. A call takes part in a transaction
 // if its context is a client.Tx, and reads a snapshot if its context comes from client.WithPast.
 //
-// A watch delivers the state of a key or a prefix, and then its changes (watch.go). Package client/internal/keywatch runs it.
+// A watch delivers the state of a key or a prefix, and then its changes (watch.go). Package internal/client/keywatch runs it.
 //
 // A content-addressed value that exceeds one message is stored as chunks and a manifest (chunks.go). The manifest is written
 // last, so a reader never sees a partial upload. [Ref] states the invariant of the object cache (A1).
@@ -37,5 +37,5 @@
 //   - multistep.Begin makes the later requests of a call fail with TooOld if a restore or a recovery happens in between.
 //     multistep.Interrupted rewords the error of a later step, which must not claim that nothing was changed.
 //
-// This package encodes keys and values. Package client/internal/kv routes them, and handles conditions, transactions and retries.
+// This package encodes keys and values. Package internal/client/kv routes them, and handles conditions, transactions and retries.
 package tables

@@ -6,7 +6,7 @@ import (
 	"io"
 	"time"
 
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/message"
 )
 

@@ -6,8 +6,9 @@ import (
 	"encoding/json"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/tables"
 	"dmalloc/message"
@@ -254,7 +255,7 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 		}
 
 		// Pin returns the version that the first attempt has recorded. Without an idempotency key, it returns this one.
-		version, err = idempotency.Pin(ctx, st, label, func() (uint64, error) { return version, nil })
+		version, err = idempotency.Pin(ctx, st.Client, label, idempotency.Lookup[uint64]{Value: version})
 		if err != nil || version != 0 {
 			return version, err
 		}
@@ -326,7 +327,7 @@ func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c mess
 		c = s.CompanyOf(stored)
 		// If the table's slots have moved before, the cached schema may be outdated, so ask the cluster. LocateKey does not work
 		// in a transaction or a snapshot.
-		if s.Moves > 0 && !tc.store.InTx(ctx) && kv.SnapshotOf(ctx) == nil {
+		if s.Moves > 0 && !tc.store.InTx(ctx) && scope.Snapshot(ctx) == nil {
 			_, c, err = tc.store.LocateKey(ctx, c, stored)
 		}
 		return err

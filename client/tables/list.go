@@ -5,7 +5,7 @@ import (
 	"context"
 	"iter"
 
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/command/listing"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/message"

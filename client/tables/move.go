@@ -3,7 +3,7 @@ package tables
 import (
 	"context"
 
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/message"
 )
 

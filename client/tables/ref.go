@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"weak"
 
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/core/tables"
 	"dmalloc/message"
 )

@@ -6,7 +6,8 @@ import (
 	"context"
 	"fmt"
 
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )
@@ -23,8 +24,8 @@ func (tc *TableClient) TableRemovePrefix(ctx context.Context, name, prefix strin
 
 // removeRange deletes the keys that a selector chooses, as TableRemovePrefix describes.
 func (tc *TableClient) removeRange(ctx context.Context, name string, selectKeys selector) (removed uint64, err error) {
-	if kv.SnapshotOf(ctx) != nil {
-		return 0, kv.ErrSnapshot
+	if scope.Snapshot(ctx) != nil {
+		return 0, scope.ErrSnapshot
 	}
 
 	ctx = multistep.Begin(ctx)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/message"
 )

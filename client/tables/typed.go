@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"time"
 
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/message"
 )
 

@@ -8,9 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -143,7 +141,7 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 	b.items = make([]message.Item, 0, len(items))
 	b.data = make([]byte, 0, min(len(b.data), w.maxBytes))
 
-	st := idempotency.Branch(w.st, "batch", int(c), b.number)
+	st := w.st.Branch("batch", int(c), b.number)
 	b.number++
 
 	slot := w.awaitSlot(b)
@@ -193,7 +191,7 @@ func (w *bulkWriter) countExisting(
 	for i := range sets {
 		m.Data = w.st.AppendRouted(m.Data, c, &message.Item{Kind: message.CheckKey, Key: sets[i].Key})
 	}
-	a, err := rpc.Ask(ctx, w.st, c, m)
+	a, err := w.st.Ask(ctx, c, m)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -242,7 +240,7 @@ func (w *bulkWriter) send(ctx context.Context, st *kv.Store, c message.CompanyID
 		return wait.Each(kv.Regroup(a, items), func(p kv.Part) error {
 			// Keep only the SetKey items, because send adds new checks.
 			sets := slices.DeleteFunc(p.Items, func(x message.Item) bool { return !x.Changes() })
-			return w.send(ctx, idempotency.Branch(st, "part", int(p.Company)), p.Company, sets)
+			return w.send(ctx, st.Branch("part", int(p.Company)), p.Company, sets)
 		})
 	case code == message.OutOfMemory && a != nil && a.Final == message.NoNode:
 		// The company is full. Otherwise a.Final would name a node whose disk is full, which err already explains.

@@ -6,8 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client/documents"
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/message"
 )
@@ -36,7 +35,7 @@ func New(store *kv.Store, dc *documents.DocumentClient) TransferClient {
 func (tc TransferClient) catalog(ctx context.Context, timeout time.Duration) (*message.Directory, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return idempotency.Unkeyed(tc.store).Catalog(ctx)
+	return tc.store.Unkeyed().Catalog(ctx)
 }
 
 // fileSchema returns the types with which a table's rows are read from or written to a file.

@@ -19,6 +19,6 @@
 // over more as it grows. A stored key is the table's ID, one byte for the key space, and the encoded key. Under an idempotency
 // key, package idempotency stores an import's plan and result in the directory, and Unkeyed returns a client without that key.
 //
-// The formats are in internal/core/tables/tablefile. Package client/internal/kv reads the companies (readall.go), and bulk.go sends
+// The formats are in internal/core/tables/tablefile. Package internal/client/kv reads the companies (readall.go), and bulk.go sends
 // the batches. Package spool has the external sort and the temporary files, whose disk space a spool.Account limits on a node.
 package transfer

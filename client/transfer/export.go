@@ -7,9 +7,8 @@ import (
 	"io"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
 	"dmalloc/client/tables"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/internal/sys/spool"
 	"dmalloc/message"
@@ -46,13 +45,13 @@ func (tc TransferClient) ExportTable(
 			"cannot export inside a transaction; export before it begins or after it ends")
 	}
 
-	st := idempotency.Unkeyed(tc.store) // an export changes no data, so it needs no idempotency key
+	st := tc.store.Unkeyed() // an export changes no data, so it needs no idempotency key
 	timeout := cmp.Or(o.Timeout, defaultTimeout)
 	d, err := tc.catalog(ctx, timeout)
 	if err != nil {
 		return e, err
 	}
-	if d.Table(name) == nil && kv.SnapshotOf(ctx) != nil {
+	if d.Table(name) == nil && scope.Snapshot(ctx) != nil {
 		return e, message.Errorf(message.Missing, "table %s does not exist in the snapshot", message.Quote(name))
 	}
 	s, err := st.FindAny(d, name) // the schema of a table or of a namespace

@@ -13,8 +13,9 @@ import (
 	"reflect"
 	"time"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/scope"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/tables"
@@ -89,8 +90,8 @@ func (tc TransferClient) ImportTable(
 	case tc.store.InTx(ctx):
 		return Imported{}, message.Errorf(message.InvalidArgument,
 			"cannot import inside a transaction; import before it begins or after it ends")
-	case kv.SnapshotOf(ctx) != nil:
-		return Imported{}, kv.ErrSnapshot
+	case scope.Snapshot(ctx) != nil:
+		return Imported{}, scope.ErrSnapshot
 	}
 
 	o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
@@ -201,10 +202,10 @@ func (im *importer) runIdempotent(r io.Reader) (Imported, error) {
 		return Imported{}, im.unchanged(err)
 	}
 
-	keyed := idempotency.Subkey(im.store, fmt.Sprintf("import %q %x", im.name, sum.Sum(nil)))
+	keyed := im.store.Subkey(fmt.Sprintf("import %q %x", im.name, sum.Sum(nil)))
 	ctx, cancel := im.step()
 	defer cancel()
-	result, found, err := idempotency.Recall[recorded](ctx, keyed, idempotency.ResultLabel)
+	result, found, err := idempotency.EarlierResult[recorded](ctx, keyed.Client)
 	if found && err == nil {
 		// An earlier attempt has succeeded. Read the current directory, to see whether a restore or a recovery has followed it.
 		im.planned, err = keyed.Decided(ctx)
@@ -234,8 +235,8 @@ func (im *importer) runIdempotent(r io.Reader) (Imported, error) {
 	defer cancel()
 	result.Generations = im.planned.Generations()
 	result.Counted = true
-	// Store the result. If a concurrent attempt has stored its own first, PinResult returns that one.
-	result, err = idempotency.PinResult(ctx, keyed, func() (recorded, error) { return result, nil })
+	// Store the result. If a concurrent attempt has stored its own first, StoreResult returns that one.
+	result, err = idempotency.StoreResult(ctx, keyed.Client, func() (recorded, error) { return result, nil })
 	return result.imported(), err
 }
 
@@ -287,7 +288,7 @@ func (im *importer) run() (Imported, error) {
 	}
 
 	// Creating and spreading the table are safe to repeat, so they do not use the idempotency key.
-	im.store = idempotency.Unkeyed(im.store)
+	im.store = im.store.Unkeyed()
 	if err := im.prepare(); err != nil {
 		return Imported{}, err
 	}

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/client/idempotency"
+	"dmalloc/internal/client/kv"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -41,7 +41,7 @@ func (im *importer) refuseIfDropped() error {
 	}
 	ctx, cancel := im.step()
 	defer cancel()
-	_, found, err := idempotency.Recall[plan](ctx, im.keyed, planLabel)
+	_, found, err := idempotency.Recall[plan](ctx, im.keyed.Client, planLabel)
 	if !found {
 		return err
 	}
@@ -68,7 +68,7 @@ func (im *importer) makePlan() (p plan, st *kv.Store, err error) {
 		return own, im.store, err
 	}
 
-	p, err = idempotency.Pin(ctx, im.keyed, planLabel, func() (plan, error) { return own, nil })
+	p, err = idempotency.Pin(ctx, im.keyed.Client, planLabel, idempotency.Lookup[plan]{Value: own})
 	switch {
 	case err != nil:
 		return p, nil, err
@@ -80,7 +80,7 @@ func (im *importer) makePlan() (p plan, st *kv.Store, err error) {
 		return p, nil, errPlanOutdated("it had other options, or the table had another type")
 	}
 	// The directory may forget the plan before the companies forget their replies. Those must not answer another plan's requests.
-	return p, idempotency.Branch(im.keyed, fmt.Sprintf("rows %x", sha256.Sum256(message.JSON(p)))), nil
+	return p, im.keyed.Branch(fmt.Sprintf("rows %x", sha256.Sum256(message.JSON(p)))), nil
 }
 
 // clusterTime returns the earliest Unix time, in milliseconds, on the clocks of the leaders of a table's companies. Keys expire by
@@ -101,11 +101,11 @@ func clusterTime(ctx context.Context, st *kv.Store, s *kv.Schema) (int64, error)
 // leaderTime returns the Unix time, in milliseconds, on the clock of a company's leader.
 func leaderTime(ctx context.Context, st *kv.Store, c message.CompanyID) (int64, error) {
 	for {
-		a, err := rpc.Ask(ctx, st, c, message.New(message.LOOK)) // an empty read, which the leader answers
+		a, err := st.Ask(ctx, c, message.New(message.LOOK)) // an empty read, which the leader answers
 		if err != nil {
 			return 0, err
 		}
-		a, err = rpc.CallTwice(ctx, st, a.Source, func() *message.Message { return message.New(message.STATUS) })
+		a, err = st.CallTwice(ctx, a.Source, func() *message.Message { return message.New(message.STATUS) })
 		if err == nil {
 			var status message.NodeStatus
 			err = json.Unmarshal(a.Data, &status)

@@ -1,7 +1,7 @@
 package transfer
 
 import (
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/core/tables/balance"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"

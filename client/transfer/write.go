@@ -10,8 +10,7 @@ import (
 	"sync/atomic"
 
 	"dmalloc/client/documents"
-	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/message"
@@ -147,7 +146,7 @@ func (w *documentWriter) nextLane() lane {
 	i := w.rows % documentSlots
 	w.rows++
 	if i == len(w.lanes) {
-		client := documents.Derive(w.im.documents, idempotency.Branch(w.st, "lane", i))
+		client := documents.Derive(w.im.documents, w.st.Branch("lane", i))
 		w.lanes = append(w.lanes, lane{client, make(chan struct{}, 1)})
 	}
 	return w.lanes[i]

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/certs"
+	"dmalloc/cmd/internal/flags"
+	"dmalloc/cmd/internal/running"
 	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/rig"
 	"dmalloc/repl"
@@ -23,7 +25,7 @@ type benchFlags struct {
 	up       upFlags // for the cluster that bench starts without --connect
 	address  string
 	mix      string
-	size     size
+	size     flags.Size
 	clients  []int
 	conns    int
 	length   time.Duration // --for
@@ -32,7 +34,7 @@ type benchFlags struct {
 	noRaw    bool
 	rounds   int
 	total    int
-	transfer size
+	transfer flags.Size
 	profile  string
 
 	sizeGiven bool // --size was set explicitly
@@ -42,7 +44,7 @@ type benchFlags struct {
 func benchCommand() *cobra.Command {
 	f := benchFlags{size: 16, transfer: 256 << 20}
 	cmd := &cobra.Command{
-		Use:   "bench [mix|failover|allocations|file|registers|leases|growth|compare|scale]",
+		Use:   "bench [mix|failover|allocations|file|registers|leases|growth]",
 		Short: "run benchmarks against a cluster",
 		Long: `Run a benchmark. With --connect, bench measures a running cluster. Otherwise it starts one, as "dmalloc up" does.
 
@@ -56,14 +58,11 @@ func benchCommand() *cobra.Command {
                quorum-confirmed reads, and writes that revoke read leases
   growth       with --transfer bytes on five nodes: the data copied when a sixth node joins, and the effect on
                clients when nodes join, leave or are replaced after --replace-after
-  compare      dmalloc compared with etcd, Redis, raw Dragonboat, restic, borg, the disk and the network;
-               see "dmalloc bench compare --help"
-  scale        throughput and latency as clients, companies, nodes, allocations and replicas increase;
-               see "dmalloc bench scale --help"`,
+
+The separate program dmalloc-bench compares dmalloc with other systems, and measures how it scales.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: f.run,
 	}
-	cmd.AddCommand(benchCompareCommand(), benchScaleCommand(), benchClientCommand(), rawNodeCommand(), tidyCommand())
 
 	f.up.add(cmd)
 	fl := cmd.Flags()
@@ -76,7 +75,7 @@ func benchCommand() *cobra.Command {
 	fl.DurationVar(&f.length, "for", 5*time.Second, "duration of each measurement")
 	fl.DurationVar(&f.warmup, "warmup", time.Second, "warm-up time before each measurement, excluded from the results")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, or json (one line per row)")
-	pathVar(fl, &f.profile, "profile", "", "write a CPU profile of the clients to this file")
+	flags.PathVar(fl, &f.profile, "profile", "", "write a CPU profile of the clients to this file")
 	fl.BoolVar(&f.noRaw, "no-raw", false, "skip the raw Dragonboat baseline")
 	fl.IntVar(&f.rounds, "rounds", 10, "number of times that failover and registers kill a node")
 	fl.IntVar(&f.total, "total", 1_000_000, "number of live allocations at the end of the allocations benchmark")
@@ -101,7 +100,8 @@ func (f *benchFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	f.sizeGiven = cmd.Flags().Changed("size")
 	if !slices.Contains(rig.Names(), workload) {
-		return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases, growth, compare or scale", workload)
+		return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases or growth; "+
+			"compare and scale are commands of dmalloc-bench", workload)
 	}
 
 	// Two benchmarks need more nodes than the default. In leases, one node writes while rig.Readers others hold read leases.
@@ -175,7 +175,7 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		Transfer: uint64(f.transfer),
 		Address:  f.address,
 		Options:  opts,
-		Inside:   startEmbeddedNode, // the leases benchmark also measures reads from inside a node
+		Inside:   running.StartEmbeddedNode, // the leases benchmark also measures reads from inside a node
 		JSON:     f.output == "json",
 		Out:      os.Stdout,
 		Err:      os.Stderr,
@@ -196,7 +196,7 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		if err != nil {
 			return nil, err
 		}
-		started = benchCluster{r.launcher, r}
+		started = benchCluster{running.ForBenchmark(r.Cluster), r}
 		cfg.Options.Token = c.Token
 	}
 
@@ -206,3 +206,11 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 	}
 	return s, nil
 }
+
+// benchCluster is a cluster under a benchmark, whose Close also stops the reports of failovers.
+type benchCluster struct {
+	rig.Cluster
+	started *runningCluster
+}
+
+func (c benchCluster) Close() { c.started.Close() }

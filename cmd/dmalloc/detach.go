@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/cmd/internal/running"
 	"dmalloc/internal/daemon"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/launcher/background"
@@ -103,14 +104,14 @@ func (p *presence) publish(c *runningCluster, certs, tokenFile string) (withdraw
 	}
 
 	common := background.Record{
-		Cluster:   c.launcher.Settings().Cluster,
+		Cluster:   c.Launcher.Settings().Cluster,
 		Certs:     reusablePath(certs),
 		TokenFile: reusablePath(tokenFile),
 	}
 	// The launcher calls this function whenever the nodes' addresses change. It replaces the launcher's previous callback,
 	// SetPeers, which gives the addresses to this process's client. So it must call SetPeers too.
-	c.launcher.OnPeers(func(nodes []message.Node) {
-		c.conn.SetPeers(nodes)
+	c.Launcher.OnPeers(func(nodes []message.Node) {
+		c.Conn.SetPeers(nodes)
 		r := common
 		for _, n := range nodes {
 			if n.Address != "" {
@@ -142,7 +143,7 @@ func reusablePath(path string) string {
 
 // serve lets the caller of --detach return, and logs the cluster's events until ctx ends.
 func (p *presence) serve(ctx context.Context, c *runningCluster, f *upFlags) error {
-	entry := entryNode(c.launcher.Directory()) // the node to which clients should connect
+	entry := running.EntryNode(c.Launcher.Directory()) // the node to which clients should connect
 	logPath := background.LogPath(f.data)
 	if !f.quiet {
 		tell("running in the background as process %d; the log is %s", os.Getpid(), logPath)
@@ -150,7 +151,7 @@ func (p *presence) serve(ctx context.Context, c *runningCluster, f *upFlags) err
 		tell("to stop the cluster: %s down --data %s", programName(), shellWord(f.data))
 	}
 
-	p.log.Info("ready", "cluster", c.launcher.Settings().Cluster, "address", entry.Address, "http", entry.HTTP)
+	p.log.Info("ready", "cluster", c.Launcher.Settings().Cluster, "address", entry.Address, "http", entry.HTTP)
 	report := map[string]any{
 		"cmd":     "up",
 		"ok":      true,
@@ -171,7 +172,7 @@ func (p *presence) serve(ctx context.Context, c *runningCluster, f *upFlags) err
 func (p *presence) logEvents(ctx context.Context, c *runningCluster) {
 	var last uint64 // the number of the last event seen; Chronicle returns the launcher's events after it
 	for {
-		events, err := c.launcher.Chronicle(ctx, last, eventsWait)
+		events, err := c.Launcher.Chronicle(ctx, last, eventsWait)
 		if err != nil { // only because ctx has ended
 			p.log.Info("stopping", "reason", context.Cause(ctx))
 			return

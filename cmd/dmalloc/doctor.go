@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/certs"
+	"dmalloc/cmd/internal/flags"
+	"dmalloc/cmd/internal/running"
 	"dmalloc/internal/lab/doctor"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/server/snapshots"
@@ -39,7 +41,7 @@ type doctorFlags struct {
 	connect  string
 	port     int
 	http     string
-	memory   size
+	memory   flags.Size
 	output   string
 }
 
@@ -77,11 +79,11 @@ The checks leave no files behind. The exit status is 1 if any check fails.`,
 
 	fl := cmd.Flags()
 	fl.IntVarP(&f.nodes, "nodes", "n", launcher.DefaultNodes, "number of nodes that will run on this machine")
-	pathVar(fl, &f.data, "data", "", "data directory to check (default: $DMALLOC_DATA)")
-	pathVar(fl, &f.hostfile, "hostfile", "", "check that dmalloc can be started on the hosts in this file")
+	flags.PathVar(fl, &f.data, "data", "", "data directory to check (default: $DMALLOC_DATA)")
+	flags.PathVar(fl, &f.hostfile, "hostfile", "", "check that dmalloc can be started on the hosts in this file")
 	fl.StringVar(&f.agent, "agent", launcher.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
 	fl.StringVar(&f.binary, "remote-binary", "", remoteBinaryUsage)
-	pathVar(fl, &f.certs, "certs", "", certsUsage)
+	flags.PathVar(fl, &f.certs, "certs", "", certsUsage)
 	fl.StringVar(&f.connect, "connect", "", "also check the running cluster that has a node at this HOST:PORT (default: $DMALLOC_CONNECT)")
 	fl.IntVar(&f.port, "port", 0, "message port of node 0; node i listens on PORT+i")
 	fl.StringVar(&f.http, "http", "", "HTTP address of node 0, as HOST:PORT; node i listens on PORT+i")
@@ -237,7 +239,7 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	}
 
 	// Count the nodes on this machine, and copy what the doctor judges from the report.
-	for _, n := range currentDirectory(ctx, c.Heap).Present() {
+	for _, n := range running.CurrentDirectory(ctx, c.Heap).Present() {
 		host, _, err := net.SplitHostPort(n.Address)
 		if err == nil && (launcher.Host{Name: host}).Local() {
 			out.NodesHere++

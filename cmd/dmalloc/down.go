@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/daemon"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/launcher/background"
@@ -45,7 +46,7 @@ and the next ` + "`dmalloc up`" + ` continues with it. The command also succeeds
 		},
 	}
 
-	pathVar(cmd.Flags(), &dir, "data", "", "data directory of the cluster")
+	flags.PathVar(cmd.Flags(), &dir, "data", "", "data directory of the cluster")
 	cmd.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "how long to wait for the cluster to stop")
 	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print only errors")
 	return cmd

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/launcher"
@@ -27,7 +28,7 @@ import (
 // node is the node through which the new client enters the cluster. message.NoNode selects the same one that heap uses.
 func dialer(heap *client.Heap, opts client.Options) repl.Dialer {
 	opts.Spread = true // allocate in all companies, instead of filling one after another, so that a drill exercises all of them
-	return func(ctx context.Context, node message.NodeID) (drill.Heap, func(), error) {
+	return func(ctx context.Context, node message.NodeID) (api.Heap, func(), error) {
 		d, err := heap.Directory(ctx)
 		if err != nil {
 			return nil, nil, err
@@ -144,7 +145,7 @@ func (f *drillFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	defer c.Close()
 	s.opts = c.opts
-	return s.run(ctx, c.heap, c.launcher)
+	return s.run(ctx, c.Heap, c.Launcher)
 }
 
 // shellLine returns the shell command that runs the drill.

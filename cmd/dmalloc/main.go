@@ -42,6 +42,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/sys/initguard"
 	_ "dmalloc/internal/sys/sysmon" // saves CPU time by making the Go runtime's monitor thread wake up less often
 	"dmalloc/message"
@@ -129,7 +130,7 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 	cmd.Flags().BoolP("version", "v", false, "print the version")
 	cmd.SetFlagErrorFunc(suggestFlag)
 	cmd.SetUsageFunc(withShortBoolFlags(cmd.UsageFunc()))
-	wrapNumberFlags(cmd) // so that numbers and durations are written as in the shell
+	flags.WrapNumbers(cmd) // so that numbers and durations are written as in the shell
 	return cmd
 }
 
@@ -150,7 +151,7 @@ func groups() []group {
 		{"Run programs on the heap", []*cobra.Command{runCommand(), preloadCommand(), lockCommand()}},
 		{"Back up and verify data", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand(), docCommand()}},
 		{"Monitor and troubleshoot", []*cobra.Command{statusCommand(), topCommand(), doctorCommand(), sysdumpCommand()}},
-		{"Test and benchmark", []*cobra.Command{drillCommand(), simCommand(), benchCommand()}},
+		{"Test and benchmark", []*cobra.Command{drillCommand(), benchCommand()}},
 		{docsGroup, []*cobra.Command{docs}},
 	}
 }
@@ -191,17 +192,6 @@ func run(args []string) int {
 // usage returns a usage error.
 func usage(format string, args ...any) error { return exit{exitUsage, fmt.Errorf(format, args...)} }
 
-// size is a flag that takes 100, 4k or 1GiB.
-type size uint64
-
-func (s *size) String() string { return message.FormatSize(uint64(*s)) }
-func (s *size) Type() string   { return "size" }
-func (s *size) Set(text string) error {
-	n, err := message.ParseSize(text)
-	*s = size(n)
-	return err
-}
-
 // replaceAfter is the value of --replace-after: the milliseconds that a node may be down before it is replaced. Negative means never,
 // and zero means that the flag was not given.
 type replaceAfter int
@@ -216,7 +206,8 @@ func (p *replaceAfter) String() string {
 	return (time.Duration(*p) * time.Millisecond).String()
 }
 
-func (p *replaceAfter) Type() string { return "duration" }
+func (p *replaceAfter) Type() string  { return "duration" }
+func (p *replaceAfter) ParsesItself() {}
 
 func (p *replaceAfter) Set(text string) error {
 	if text == "never" || text == "0" {

@@ -36,7 +36,7 @@ func manCommand() *cobra.Command {
 				return exit{exitFailed, err}
 			}
 			for name, text := range pages {
-				if err := replaceWithBytes(filepath.Join(args[0], name), []byte(text)); err != nil {
+				if err := os.WriteFile(filepath.Join(args[0], name), []byte(text), 0o644); err != nil {
 					return exit{exitFailed, err}
 				}
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/core/text"
 	"dmalloc/internal/daemon"
 	"dmalloc/internal/launcher"
@@ -66,18 +67,18 @@ func (f *nodeFlags) add(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringVar(&f.peers, "peers", "", "message addresses of all nodes of the cluster, including this one, as HOST:PORT,HOST:PORT,…")
 	fl.StringVar(&f.join, "join", "", "join a running cluster as an additional node, through any of these HOST:PORT,HOST:PORT,…")
-	pathVar(fl, &f.data, "data", "", "data directory; required with --peers (default with --join: a temporary directory, so that every start joins as a new node)")
+	flags.PathVar(fl, &f.data, "data", "", "data directory; required with --peers (default with --join: a temporary directory, so that every start joins as a new node)")
 	fl.StringVar(&f.listen, "listen", "", "HOST:PORT of the message port (default: this node's entry in --peers; with --join, a free port)")
 	fl.StringVar(&f.advertise, "advertise", "", "HOST:PORT at which other nodes and clients reach the message port (default: this node's entry in --peers, or --listen)")
 	fl.StringVar(&f.http, "http", "", "HTTP address, as HOST:PORT (default: 127.0.0.1 and the message port plus 1000; with --join, a free port)")
 	fl.StringVar(&f.host, "host", "", "name of this host; replicas are placed on different hosts where possible")
 	fl.StringVar(&f.zone, "zone", "", "name of this host's availability zone or rack; replicas are placed in different zones where possible (default: the node's last zone)")
 	f.settingsFlags.add(fl)
-	pathVar(fl, &f.spill, "spill", "", spillUsage)
-	pathVar(fl, &f.config, "config", "", "configuration file, with lines such as DMALLOC_DATA=/var/lib/dmalloc")
-	pathVar(fl, &f.certs, "certs", "", certsUsage)
+	flags.PathVar(fl, &f.spill, "spill", "", spillUsage)
+	flags.PathVar(fl, &f.config, "config", "", "configuration file, with lines such as DMALLOC_DATA=/var/lib/dmalloc")
+	flags.PathVar(fl, &f.certs, "certs", "", certsUsage)
 	ignoreEnvironment(fl, "certs") // nodeConfig reads it, unless a launcher has started the node
-	pathVar(fl, &f.tokens, "token-file", "", tokensUsage)
+	flags.PathVar(fl, &f.tokens, "token-file", "", tokensUsage)
 	fl.StringArrayVar(&f.origins, "allow-origin", nil, originsUsage)
 	fl.StringArrayVar(&f.public, "public-url", nil, publicUsage)
 	fl.StringSliceVar(&f.pagers, "pager-hosts", nil, pagersUsage)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"dmalloc/cmd/internal/flags"
 )
 
 // configure loads a node's settings from a file (none if it is empty), variables and flags.
@@ -18,7 +20,7 @@ func configure(t *testing.T, file string, environ []string, args ...string) (*no
 	t.Helper()
 	f, cmd := new(nodeFlags), new(cobra.Command)
 	f.add(cmd)
-	wrapNumberFlags(cmd)
+	flags.WrapNumbers(cmd)
 	if file != "" {
 		path := filepath.Join(t.TempDir(), "node.conf")
 		if err := os.WriteFile(path, []byte(file), 0o600); err != nil {

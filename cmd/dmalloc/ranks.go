@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/launcher/ranks"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/platform"
@@ -146,7 +147,7 @@ func resolveRank(ctx context.Context, s ranks.Spec) (ranks.Program, *ranks.Failu
 	f := runFlags{
 		cluster: s.Cluster,
 		node:    int(reachableNode(s)),
-		keep:    size(s.Keep),
+		keep:    flags.Size(s.Keep),
 		shm:     s.Shm,
 		threads: s.Threads,
 	}

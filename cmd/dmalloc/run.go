@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/launcher/ranks"
 	"dmalloc/internal/preload"
@@ -44,7 +45,7 @@ type runFlags struct {
 	connect, certs string
 	nodes          nodeList // --node
 	node           int      // the node that serves this program, or -1 for the default
-	keep           size
+	keep           flags.Size
 	shm            bool
 	cluster        string // the cluster's ID, if it is known without --connect
 
@@ -119,7 +120,7 @@ See docs/programs.md and docs/parallel.md.`,
 	fl.BoolVar(&f.shm, "shm", false, "make shm_open names cluster-wide")
 	fl.Var(&f.nodes, "node", "the local node that serves the program (default: the --connect node, or the lowest-numbered one); with -n, the nodes for the ranks, separated by commas (default: all)")
 	fl.StringVar(&f.connect, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or the only cluster on this machine)")
-	pathVar(fl, &f.certs, "certs", "", certsUsage)
+	flags.PathVar(fl, &f.certs, "certs", "", certsUsage)
 	fl.IntVarP(&f.ranks, "ranks", "n", 0, fmt.Sprintf("start this many processes (1 to %d), spread over the live nodes", ranks.MaxRanks))
 	fl.BoolVar(&f.threads, "threads", false, "with -n: run the program once, and spread its threads over the ranks")
 	fl.StringVar(&f.agent, "agent", launcher.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"dmalloc/client"
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -44,7 +45,7 @@ const defaultTimeout = 5 * time.Second
 func (f *sessionFlags) add(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringArrayVarP(&f.commands, "command", "c", nil, "run these commands, separated by ';', and exit")
-	pathVar(fl, &f.script, "file", "f", "run the commands in this file, one per line, and exit")
+	flags.PathVar(fl, &f.script, "file", "f", "run the commands in this file, one per line, and exit")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, json or csv")
 	fl.DurationVar(&f.timeout, "timeout", defaultTimeout, "time limit for each command, after which it fails with unavailable or timeout; the default is longer with --learn, and on slow networks or disks")
 	f.timeoutFlag = fl.Lookup("timeout")
@@ -180,7 +181,7 @@ func (d *graphFiles) Set(text string) error {
 	if g.file == "" {
 		return errors.New("missing file name, as in --graph cluster=cluster.dot")
 	}
-	if err := (*path)(&g.file).Set(g.file); err != nil { // expands a leading ~
+	if err := (*flags.Path)(&g.file).Set(g.file); err != nil { // expands a leading ~
 		return err
 	}
 	if g.file == text { // a word after WHAT= is certainly a file name

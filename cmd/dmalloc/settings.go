@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
@@ -14,9 +15,9 @@ type settingsFlags struct {
 	companies        int
 	registerReplicas int
 	registers        string
-	memory           size
+	memory           flags.Size
 	replaceAfter     replaceAfter
-	cache            size
+	cache            flags.Size
 	writeBack        bool
 	runs             int
 	acks             string

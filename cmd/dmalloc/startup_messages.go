@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/cmd/internal/running"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/lesson"
 	"dmalloc/internal/core/observe/health"
@@ -23,8 +24,8 @@ import (
 
 // announce prints the warnings and the summary of a cluster whose start began at begin. existed is false for a new cluster.
 func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, existed bool, begin time.Time) {
-	d := c.launcher.Directory() // the launcher's own copy, whereas currentDirectory asks the nodes
-	for _, text := range startupWarnings(ctx, c.heap, d, cfg.Hosts) {
+	d := c.Launcher.Directory() // the launcher's own copy, whereas currentDirectory asks the nodes
+	for _, text := range startupWarnings(ctx, c.Heap, d, cfg.Hosts) {
 		cfg.Notice(text)
 	}
 	memory := d.Memory(d.Present()[0].ID)
@@ -34,7 +35,7 @@ func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, exis
 	}
 
 	// d has only the companies with which the cluster was created. The first company is the directory.
-	companies := currentDirectory(ctx, c.heap).Companies[1:]
+	companies := running.CurrentDirectory(ctx, c.Heap).Companies[1:]
 	each := ""
 	if len(companies) > 1 {
 		each = " each"
@@ -43,7 +44,7 @@ func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, exis
 	if c.opts.Certs != nil {
 		scheme = "https"
 	}
-	http := fmt.Sprintf("HTTP at %s://%s%s; ", scheme, entryNode(d).HTTP, onlyOnItsHost(entryNode(d)))
+	http := fmt.Sprintf("HTTP at %s://%s%s; ", scheme, running.EntryNode(d).HTTP, onlyOnItsHost(running.EntryNode(d)))
 	// up sets DefaultPorts if it is interactive, and Restart with --detach. An interactive shell's banner shows the URL instead.
 	if interactive := cfg.DefaultPorts && !cfg.Restart; interactive {
 		http = ""
@@ -66,7 +67,7 @@ func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, exis
 		}
 	}
 
-	replicas := currentDirectory(ctx, c.heap).Registers.Replicas
+	replicas := running.CurrentDirectory(ctx, c.Heap).Registers.Replicas
 	if cfg.RegisterReplicas != 0 && replicas < launcher.DefaultRegisters { // the user has asked for fewer than 3
 		tell("%s", fewReplicas(replicas))
 	} else if d.Settings.Signed {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/certs"
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/lab/sysdump"
 	"dmalloc/repl"
 )
@@ -60,7 +61,7 @@ problems.txt in the archive lists the nodes that did not respond. If FILE is -, 
 		},
 	}
 
-	pathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
+	flags.PathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
 	cmd.Flags().StringVar(&address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT)")
 	return cmd
 }

@@ -16,6 +16,7 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/daemon"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/launcher/background"
@@ -38,8 +39,8 @@ type target struct {
 // add registers the flags. fallback describes the default address.
 func (t *target) add(fl *pflag.FlagSet, fallback string) {
 	fl.StringVar(&t.address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: "+fallback+")")
-	pathVar(fl, &t.data, "data", "", "connect to the cluster that is running in this data directory")
-	pathVar(fl, &t.certs, "certs", "", certsUsage)
+	flags.PathVar(fl, &t.data, "data", "", "connect to the cluster that is running in this data directory")
+	flags.PathVar(fl, &t.certs, "certs", "", certsUsage)
 }
 
 // check validates the flags. It uses the address fallback if they select no cluster.

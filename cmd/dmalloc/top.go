@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/launcher"
 	"dmalloc/repl"
 	"dmalloc/repl/admin"
@@ -62,6 +63,6 @@ lists the keys: press ? for help and q to quit. One reachable node is enough; no
 	fl.DurationVar(&f.timeout, "timeout", f.timeout, "time limit for connecting, and for each command started with a key")
 	fl.StringVar(&f.color, "color", "auto", "colored output: auto, on or off")
 	fl.StringVar(&address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or 127.0.0.1:7000)")
-	pathVar(fl, &dir, "certs", "", certsUsage)
+	flags.PathVar(fl, &dir, "certs", "", certsUsage)
 	return cmd
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/cmd/internal/flags"
+	"dmalloc/cmd/internal/running"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/launcher/background"
 	"dmalloc/internal/server/web"
@@ -59,16 +61,16 @@ func (f *upFlags) given(cmd *cobra.Command) {
 func (f *upFlags) add(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.IntVarP(&f.nodes, "nodes", "n", 0, "number of nodes (default: the number in --data or DOTFILE, otherwise one per slot of --hostfile, up to 20)")
-	pathVar(fl, &f.hostfile, "hostfile", "", "file that lists the hosts to run on, in Open MPI format (default: this machine)")
+	flags.PathVar(fl, &f.hostfile, "hostfile", "", "file that lists the hosts to run on, in Open MPI format (default: this machine)")
 	f.settingsFlags.add(fl)
-	pathVar(fl, &f.data, "data", "", "data directory of a persistent cluster (default: a temporary directory, deleted on exit)")
-	pathVar(fl, &f.spill, "spill", "", spillUsage)
+	flags.PathVar(fl, &f.data, "data", "", "data directory of a persistent cluster (default: a temporary directory, deleted on exit)")
+	flags.PathVar(fl, &f.spill, "spill", "", spillUsage)
 	fl.StringVar(&f.http, "http", "", "HTTP address of node 0, as HOST:PORT; node i listens on PORT+i (default: 127.0.0.1:8000 if interactive, otherwise free ports)")
 	fl.IntVar(&f.port, "port", 0, "message port of node 0; node i listens on PORT+i (default: 7000 if interactive, otherwise free ports)")
 	fl.StringVar(&f.agent, "agent", "ssh", "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
 	fl.StringVar(&f.binary, "remote-binary", "", remoteBinaryUsage)
-	pathVar(fl, &f.certs, "certs", "", certsUsage)
-	pathVar(fl, &f.tokens, "token-file", "", tokensUsage)
+	flags.PathVar(fl, &f.certs, "certs", "", certsUsage)
+	flags.PathVar(fl, &f.tokens, "token-file", "", tokensUsage)
 	fl.StringArrayVar(&f.origins, "allow-origin", nil, originsUsage)
 	fl.StringArrayVar(&f.public, "public-url", nil, publicUsage)
 	fl.StringSliceVar(&f.pagers, "pager-hosts", nil, pagersUsage)
@@ -76,7 +78,7 @@ func (f *upFlags) add(cmd *cobra.Command) {
 	fl.BoolVar(&f.debug, "debug", false, "serve Go profiles over HTTP at /debug/pprof/ on every node")
 	fl.BoolVar(&f.drills, "drills", false, "allow injected faults that can damage the data in --data, such as full disks and corrupted files")
 	fl.BoolVar(&f.upgrade, "upgrade", false, "fail unless the cluster in --data can have the latest data format at once; it otherwise rises by itself")
-	pathVar(fl, &f.restore, "restore", "", "restore the heap from this snapshot file, written by snap save; use - for standard input")
+	flags.PathVar(fl, &f.restore, "restore", "", "restore the heap from this snapshot file, written by snap save; use - for standard input")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "suppress startup and shutdown messages")
 }
 
@@ -164,7 +166,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 		return err
 	}
 	if f.upgrade {
-		if _, err := c.launcher.Upgrade(ctx); err != nil {
+		if _, err := c.Launcher.Upgrade(ctx); err != nil {
 			return startExit(err)
 		}
 	}
@@ -184,13 +186,13 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	if !f.quiet {
 		f.printBanner(c, cfg, s)
 	}
-	return s.run(ctx, c.heap, c.launcher)
+	return s.run(ctx, c.Heap, c.Launcher)
 }
 
 // printBanner tells the user of a new shell how else to reach the cluster.
 func (f *upFlags) printBanner(c *runningCluster, cfg launcher.Config, s *sessionFlags) {
 	if s.interactive() {
-		n := pageNode(c.launcher.Directory())
+		n := pageNode(c.Launcher.Directory())
 		page := pageAddress(n.HTTP, cfg)
 		if f.generatedToken {
 			page += "#token=" + cfg.Token
@@ -198,7 +200,7 @@ func (f *upFlags) printBanner(c *runningCluster, cfg launcher.Config, s *session
 		fmt.Fprintf(os.Stderr, "web page and HTTP API: %s%s\n", page, onlyOnItsHost(n))
 	}
 	if len(s.commands) == 0 && s.script == "" {
-		n := entryNode(c.launcher.Directory())
+		n := running.EntryNode(c.Launcher.Directory())
 		fmt.Fprintf(os.Stderr, "to open another shell: %s\n", shellCommandLine(n.Address, cfg.Certs))
 	}
 	if s.interactive() {

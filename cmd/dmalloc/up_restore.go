@@ -60,13 +60,13 @@ func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool)
 	begin := time.Now()
 	show := newProgress(os.Stderr, quiet)
 	defer show.done()
-	loaded, err := c.heap.LoadSnapshot(ctx, file, func(text string) { show.say("restoring: " + text) })
+	loaded, err := c.Heap.LoadSnapshot(ctx, file, func(text string) { show.say("restoring: " + text) })
 	if err == nil {
 		report := func(format string, args ...any) { show.say("restoring: " + fmt.Sprintf(format, args...)) }
 		err = c.restoreInitial(wait.WithProgress(ctx, report), loaded.ID)
 	}
 	if err == nil {
-		err = c.launcher.Restored() // until this is recorded, a later start refuses the half-restored files
+		err = c.Launcher.Restored() // until this is recorded, a later start refuses the half-restored files
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -78,7 +78,7 @@ func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool)
 	show.done()
 	if !quiet {
 		// loaded.Size covers only allocations. TotalSize also covers tables and registers, and is nil if there are none or it is unknown.
-		size := cmp.Or(snapshots.TotalSize(ctx, c.heap.KeptSnapshots, loaded.Snapshot, loaded.TableCount), &loaded.Size)
+		size := cmp.Or(snapshots.TotalSize(ctx, c.Heap.KeptSnapshots, loaded.Snapshot, loaded.TableCount), &loaded.Size)
 		taken := time.UnixMilli(loaded.TakenMS).Format(time.DateTime)
 		allocations := plural.Count(loaded.Allocations, "allocation")
 		others := andTables(loaded.TableCount) + andRegisters(loaded.Registers)
@@ -96,12 +96,12 @@ func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool)
 // undo snapshot, and the name `last` then refers to the restored one. It keeps the undo snapshot if a client has already stored
 // something.
 func (c *runningCluster) restoreInitial(ctx context.Context, id string) error {
-	r, err := c.heap.Restore(ctx, id)
+	r, err := c.Heap.Restore(ctx, id)
 	if err != nil {
 		return err
 	}
 
-	before, err := c.heap.Past(ctx, r.Undo.ID) // opens the undo snapshot for reading
+	before, err := c.Heap.Past(ctx, r.Undo.ID) // opens the undo snapshot for reading
 	if err == nil {
 		wasEmpty := r.Undo.Allocations == 0 && r.Undo.Registers == 0 && len(before.Record.Tables) == 0
 		if wasEmpty {
@@ -124,13 +124,13 @@ const (
 // dropFromDisks removes a snapshot and waits up to dropWait until no node has it. Nodes delete it in the background, and
 // `dmalloc snap save last --data DIR` would still find it if the cluster stopped at once.
 func (c *runningCluster) dropFromDisks(ctx context.Context, id string) error {
-	if err := c.heap.DropSnapshot(ctx, id); err != nil {
+	if err := c.Heap.DropSnapshot(ctx, id); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, dropWait)
 	defer cancel()
 	for ctx.Err() == nil {
-		if _, err := c.heap.Past(ctx, id); err != nil { // the snapshot can no longer be opened
+		if _, err := c.Heap.Past(ctx, id); err != nil { // the snapshot can no longer be opened
 			break
 		}
 		time.Sleep(dropPoll)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/core/snapshots/translog"
@@ -119,8 +120,8 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 	}
 
 	cmd.Flags().StringVarP(&output, "output", "o", "table", "output format: table or json")
-	pathVar(cmd.Flags(), &keys, "keys", "", "for a receipt or evidence: file with the cluster's public keys")
-	pathVar(cmd.Flags(), &data, "data", "", "for a receipt: file with the data that the operation should have written")
+	flags.PathVar(cmd.Flags(), &keys, "keys", "", "for a receipt or evidence: file with the cluster's public keys")
+	flags.PathVar(cmd.Flags(), &data, "data", "", "for a receipt: file with the data that the operation should have written")
 	return cmd
 }
 

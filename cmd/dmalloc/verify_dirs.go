@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/server/snapshots"
@@ -53,7 +54,7 @@ func expandDataDirs(dirs []string) error {
 		return usage("--data DIR is required: specify the data directory of a stopped cluster; for a running cluster, use `dmalloc shell --connect HOST:PORT -c 'snap ls'`")
 	}
 	for i := range dirs {
-		if err := (*path)(&dirs[i]).Set(dirs[i]); err != nil {
+		if err := (*flags.Path)(&dirs[i]).Set(dirs[i]); err != nil {
 			return exit{exitUsage, err}
 		}
 	}

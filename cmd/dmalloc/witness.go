@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/cmd/internal/flags"
 	"dmalloc/internal/core/plural"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/sys/wait"
@@ -93,15 +94,15 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 
 	fl := cmd.Flags()
 	fl.StringVar(&address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or 127.0.0.1:7000)")
-	pathVar(fl, &w.file, "state", "", "file that stores the witness's key and the checkpoints it has seen")
-	pathVar(fl, &keys, "keys", "", "the cluster's key file; needed on the first run and whenever node keys change")
+	flags.PathVar(fl, &w.file, "state", "", "file that stores the witness's key and the checkpoints it has seen")
+	flags.PathVar(fl, &keys, "keys", "", "the cluster's key file; needed on the first run and whenever node keys change")
 	fl.StringVar(&name, "name", "", "name in the witness's signatures, set on the first run (default: witness/HOSTNAME)")
 	fl.StringArrayVar(&compare, "compare", nil, "receipt or signed checkpoint to check against the witnessed history; repeatable")
 	fl.DurationVar(&every, "every", time.Minute, "polling interval")
 	fl.BoolVar(&once, "once", false, "poll once and exit")
 	fl.DurationVar(&w.timeout, "timeout", 5*time.Second, "time limit for connecting and for checking each company")
 	fl.StringVarP(&w.output, "output", "o", "table", "output format: table or json")
-	pathVar(fl, &dir, "certs", "", certsUsage)
+	flags.PathVar(fl, &dir, "certs", "", certsUsage)
 	return cmd
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/admin"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/server/cluster/discovery"
@@ -151,7 +152,7 @@ func (s *standalone) rejoin(
 	ctx, cancel = context.WithTimeout(ctx, admin.Timeout(c.AdminClient))
 	defer cancel()
 	// Decided reads the directory from a majority. A cached copy will not do, because an incarnation must never be used twice.
-	d, err := c.ForNodes.Decided(ctx)
+	d, err := c.RPC.Decided(ctx)
 	if err != nil {
 		return errNoMajority
 	}
@@ -215,13 +216,10 @@ func (s *standalone) retire(
 	}
 	defer t.Close()
 
-	heap, err := client.New(client.Config{Carrier: t, Home: via, Directory: d})
-	if err != nil {
-		return nil, err
-	}
-	defer heap.StopBackground()
-	if err := heap.Change(ctx, message.RETIRE, message.Node{ID: me.ID, Incarnation: me.Incarnation}); err != nil {
+	cl := rpc.New(rpc.Config{Carrier: t, Home: via, Directory: d})
+	defer cl.Stop()
+	if err := cl.Change(ctx, message.RETIRE, message.Node{ID: me.ID, Incarnation: me.Incarnation}); err != nil {
 		return nil, fmt.Errorf("record in the directory that node %s lost its files: %w", me.ID, err)
 	}
-	return heap.Decided(ctx)
+	return cl.Decided(ctx)
 }

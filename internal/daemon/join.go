@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	requests "dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/server/cluster/discovery"
 	"dmalloc/internal/sys/wait"
@@ -127,7 +128,7 @@ func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Direc
 		return err
 	}
 	var err error
-	me.ID, err = c.Admit(ctx, message.Node{
+	me.ID, err = requests.Admit(ctx, c.RPC, message.Node{
 		ID:     message.NoNode,
 		Host:   s.Host,
 		Zone:   s.Node.Zone,

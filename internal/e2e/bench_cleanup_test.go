@@ -9,8 +9,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"dmalloc/internal/lab/bench/rig"
 )
 
 // However a measurement ends, all that it started ends, and nothing is left of its files.
@@ -20,7 +18,7 @@ func TestBenchLeavesNothing(t *testing.T) {
 		begun string // what there is in its directory when it is at work
 		args  []string
 	}{
-		{rig.ComparePrefix + "*/raw-*/2", []string{"compare", "--rounds", "1000", "--rows", "writes-raw"}},
+		{"*/raw-*/2", []string{"compare", "--rounds", "1000", "--rows", "writes-raw"}},
 		{"*/node-2/raft", []string{"scale", "--rounds", "1000", "--rows", "clients"}},
 	} {
 		for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
@@ -34,7 +32,7 @@ func TestBenchLeavesNothing(t *testing.T) {
 
 func leavesNothing(t *testing.T, begun string, sig syscall.Signal, args ...string) {
 	dir := t.TempDir()
-	cmd := exec.Command(binary, append([]string{"bench"}, append(args, "-q")...)...)
+	cmd := exec.Command(benchBinary(t), append(args, "-q")...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+dir, "HOME="+dir)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

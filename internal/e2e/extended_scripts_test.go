@@ -15,7 +15,10 @@ import (
 	"dmalloc/message"
 )
 
-func TestExtendedScripts(t *testing.T) { scripts(t, "testdata/long") }
+func TestExtendedScripts(t *testing.T) {
+	benchBinary(t)
+	scripts(t, "testdata/long")
+}
 
 // Each script says "ready" when its program has a large heap, and "done" when it has found all its data right.
 func TestUnmodifiedPrograms(t *testing.T) {
@@ -51,7 +54,7 @@ func TestBenchOfPrograms(t *testing.T) {
 		needs(t, fmt.Errorf("cannot import numpy: %w: %s", err, out))
 	}
 	t.Parallel()
-	cmd := exec.Command(binary, strings.Fields("bench compare -q --peers mapped --rounds 1 --for 500ms --warmup 10ms --size 4MiB")...)
+	cmd := exec.Command(benchBinary(t), strings.Fields("compare -q --peers mapped --rounds 1 --for 500ms --warmup 10ms --size 4MiB")...)
 	cmd.Env = append(os.Environ(), "PATH="+systemPath+":/bin", "TMPDIR="+t.TempDir(), libraryCache())
 	out, err := cmd.CombinedOutput()
 	if err != nil || strings.Count(string(out), " … ")+strings.Count(string(out), "PostgreSQL is not installed") != 23 {

@@ -53,7 +53,7 @@ func keyedRequest(t *testing.T, method, url, body string, header http.Header) ke
 // mappingsOf lists the shared memory mappings of a company.
 func mappingsOf(t *testing.T, heap *client.Heap, company message.CompanyID) (mappings []message.Mapping) {
 	t.Helper()
-	reply, err := heap.Forward(t.Context(), company, message.New(message.MAPS))
+	reply, err := heap.RPC.Forward(t.Context(), company, message.New(message.MAPS))
 	if err == nil {
 		err = json.Unmarshal(reply.Data, &mappings)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
+	"dmalloc/client/mapped"
 	"dmalloc/message"
 )
 
@@ -71,7 +72,7 @@ func (r *recording) storeGeneration(prefix string) message.Addr {
 	// The sparse heap of a job, which only its user may access.
 	heap := &message.FileChange{Reserve: message.PageSize, Span: message.SparseSize, Job: recordedJobs[prefix], UID: new(uint32(recordedUser))}
 	inCompany := &message.Mapping{Address: message.CompanyID(1).Base() + message.PageSize}
-	x, err := r.dial(0).MapStep(r.t.Context(), inCompany, message.MapCreate, message.MapStep{File: heap})
+	x, err := mapped.MapStep(r.t.Context(), r.dial(0).MapClient, inCompany, message.MapCreate, message.MapStep{File: heap})
 	r.check(err)
 	return x.Address
 }

@@ -149,7 +149,7 @@ func dialWithToken(ctx context.Context, t *testing.T, nodes []client.Node, token
 func (c tokenClient) toLeader(ctx context.Context, t *testing.T, company message.CompanyID, m message.Message) *message.Message {
 	t.Helper()
 	m.Source, m.Final = message.NoNode, message.NoNode
-	a, err := c.Forward(ctx, company, &m)
+	a, err := c.RPC.Forward(ctx, company, &m)
 	if err != nil {
 		t.Fatalf("%s: %v", m.Op, err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
+	requests "dmalloc/internal/client/membership"
 	"dmalloc/message"
 )
 
@@ -110,10 +111,10 @@ func TestSecure(t *testing.T) {
 		t.Errorf("%q %v", r.Value, err)
 	}
 	// A client certificate can neither add nor remove nodes.
-	if id, err := c.Admit(t.Context(), message.Node{Key: 1}); message.CodeOf(err) != message.Forbidden {
+	if id, err := requests.Admit(t.Context(), c.RPC, message.Node{Key: 1}); message.CodeOf(err) != message.Forbidden {
 		t.Errorf("admitted as %s, %v", id, err)
 	}
-	if err := c.Dismiss(t.Context(), 1); message.CodeOf(err) != message.Forbidden {
+	if err := requests.Dismiss(t.Context(), c.RPC, 1); message.CodeOf(err) != message.Forbidden {
 		t.Errorf("dismissed: %v", err)
 	}
 

@@ -123,9 +123,6 @@ func TestSignedCommandLines(t *testing.T) {
 		"up -n 3 --registers signed -c t":                       "start it with -n 4",
 		"up -n 5 --registers signed --register-replicas 5 -c t": "4 to tolerate one Byzantine replica, or 7 to tolerate two",
 		"up -n 4 --registers byzantine -c t":                    "expected plain or signed",
-		"sim --liars --count 50":                                "pass: 50 Byzantine histories",
-		"sim --liars --without write-back":                      "--without write-back",
-		"sim --liars --without nothing":                         "unknown signed register rule",
 	} {
 		if out, _ := exec.Command(binary, strings.Fields(args)...).CombinedOutput(); !strings.Contains(string(out), want) {
 			t.Errorf("%s: %s", args, out)

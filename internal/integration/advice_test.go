@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/server/web"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/repl"
@@ -52,7 +53,7 @@ func TestAdviceFollowsFromWhatIsKnown(t *testing.T) {
 
 func TestReviveNeedsEvidenceOfCatchingUp(t *testing.T) {
 	withOneCompany(t, 3, func(t *testing.T, l *shellLauncher) {
-		s := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+		s := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 		l.do("kill 1 2")
 		l.Host(0).Stall(true) // the launcher still reports it as running
 		l.prints(t, "revive 1", "cannot catch up yet in companies 0 and 1", "reconnect 0 or revive 2", "!and caught up")
@@ -79,7 +80,7 @@ func TestSnapshotListingCountsValues(t *testing.T) {
 		l.prints(t, `kv table t text text; kv put t key "hello"; lock l; snap`, "0 allocations, 1 table, 11 bytes in") // as encoded; the lock does not count
 		l.lists(t, "json", "snap ls", 0, `"size":0`, `"total_size":11`)
 		l.prints(t, "m 100; reg w 1 ab; snap; snap ls", "113 bytes in", " 113 ")
-		s := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+		s := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 		s.ask("POST", "/v1/snapshots", "")
 		wantTexts(t, "GET", s.ask("GET", "/v1/snapshots", "").Body.String(), `"total_size":213`) // the server has allocated 100 more
 		l.do("pause 1 2; sleep 2s")

@@ -45,7 +45,7 @@ func TestUnknownCompanyIsNotFinal(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		m := message.New(message.TABLE)
 		m.Company = 9
-		a, err := testcluster.New(t, 1).Dial(0).ForNodes.Ask(t.Context(), 0, m)
+		a, err := testcluster.New(t, 1).Dial(0).Ask(t.Context(), 0, m)
 		if err == nil {
 			err = a.Err()
 		}

@@ -234,7 +234,7 @@ func TestDirectoryIsCompared(t *testing.T) {
 		leader, _, _ := c.roles(0)
 		c.diverge(leader, 0, message.Batch{Elapsed: 1}) // the clock of its stored replies
 		c.Wait("the repair", func() bool {
-			_ = c.Heap().Change(c.ctx, message.SCHEDULE, message.Schedule{}) // keeps the directory busy, even if it refuses
+			_ = c.Heap().RPC.Change(c.ctx, message.SCHEDULE, message.Schedule{}) // keeps the directory busy, even if it refuses
 			return c.reached(leader, message.Reloaded)
 		})
 		c.expectEverywhere(rightBalance)

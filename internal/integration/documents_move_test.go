@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -229,7 +230,7 @@ func TestRecoveryAfterMove(t *testing.T) {
 // begin records a move of all slots of company 1 to company 2, as planned with the directory d.
 func (m mover) begin(ctx context.Context, d *message.Directory, ns string) error {
 	x := d.Table(ns)
-	return m.Heap().BeginMove(ctx, d, x, x.SlotsOf(1), 2)
+	return kv.BeginMove(ctx, m.Heap().Store, d, x, x.SlotsOf(1), 2)
 }
 
 // A move is refused if another namespace has begun one since it was planned, or if it is repeated after a lost reply.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
@@ -43,7 +44,7 @@ func listedAs(t *testing.T, h *client.Conn, ns, pager string) func() bool {
 func hasMarker(t *testing.T, h *client.Conn, ns string, company message.CompanyID) bool {
 	m := message.New(message.GET)
 	m.Data = slots.MarkerOf(ok(h.Decided(t.Context()))(t).Table(ns))
-	return ok(h.Forward(t.Context(), company, m))(t).GetReply().Version != 0
+	return ok(h.RPC.Forward(t.Context(), company, m))(t).GetReply().Version != 0
 }
 
 // acceptedWrites counts how many of 8 documents, which cover both companies, the client can write at once.
@@ -152,7 +153,7 @@ func TestLateFinishKeepsANewerSwitch(t *testing.T) {
 		ctx, admin, finisher := t.Context(), c.Dial(0), c.Dial(0)
 		table := ok(admin.MakeNamespace(ctx, "n", message.Pager{Kind: "readonly"}))(t)
 		table.Pager = &message.Pager{Kind: "cluster"}
-		check(t, admin.Change(ctx, message.TABLEADD, table))
+		check(t, admin.RPC.Change(ctx, message.TABLEADD, table))
 
 		var switched, unprotected atomic.Bool
 		finisher.SetTrace(func(e client.Event) {
@@ -163,7 +164,8 @@ func TestLateFinishKeepsANewerSwitch(t *testing.T) {
 				unprotected.Store(true)
 			}
 		})
-		check(t, finisher.FinishSwitch(ctx, ok(admin.Decided(ctx))(t), "n", 1))
+		d := ok(admin.Decided(ctx))(t)
+		check(t, finisher.Store.FinishSwitchIn(multistep.At(ctx, d), d, "n", 1))
 		if !switched.Load() || unprotected.Load() {
 			t.Errorf("switched: %t, marker removed: %t; want a switch whose marker stays", switched.Load(), unprotected.Load())
 		}
@@ -191,7 +193,7 @@ func TestAbandonedSwitchesDuringAnOutage(t *testing.T) {
 		c.Kill(3, 4) // company 3 is owned by nodes 2, 3 and 4
 		for _, table := range tables {
 			table.Pager = &message.Pager{Kind: "readonly"}
-			check(t, admin.Change(ctx, message.TABLEADD, table))
+			check(t, admin.RPC.Change(ctx, message.TABLEADD, table))
 		}
 		requireMarkers(1)
 		c.Restart(3)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/documents"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -149,7 +150,7 @@ func TestWatchThroughRecovery(t *testing.T) {
 		heap := h.Nodes[4].Heap()
 		testcluster.Must[message.Table](t)(heap.MakeNamespace(ctx, "todo", message.Pager{}))
 		name := "todo/a"
-		for testcluster.Must[message.CompanyID](t)(heap.MirrorPlace(ctx, name)) != 1 { // which nodes 0, 1 and 2 own
+		for testcluster.Must[message.CompanyID](t)(documents.MirrorPlace(ctx, heap.Store, name)) != 1 { // which nodes 0, 1 and 2 own
 			name += "a"
 		}
 		fixture.SetEntry(ctx, t, heap, name, "x", "kept")

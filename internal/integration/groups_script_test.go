@@ -13,15 +13,15 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
-	"dmalloc/repl/features"
 )
 
-// single hides the methods that groups need, so that a shell runs every line by itself.
-type single struct{ features.Heap }
+// single is a heap on which runScript runs every line by itself.
+type single struct{ api.Heap }
 
 // counted counts what a shell asks of a heap.
 type counted struct {
@@ -87,12 +87,13 @@ func runScript(ctx context.Context, o repl.Options, script string) (string, int)
 	if o.Timeout == 0 {
 		o.Timeout = patience
 	}
+	_, o.Ungrouped = o.Heap.(single)
 	status := repl.Run(ctx, o)
 	return progress.ReplaceAllString(out.String(), ""), status
 }
 
 // mustRun runs a script that has to succeed.
-func mustRun(t *testing.T, heap repl.Heap, script string) string {
+func mustRun(t *testing.T, heap api.Heap, script string) string {
 	t.Helper()
 	out, status := runScript(t.Context(), repl.Options{Heap: heap}, script)
 	if status != repl.ExitOK {
@@ -228,7 +229,7 @@ func requireSame(t *testing.T, what, got, want string) {
 
 func TestGroupsDoNotChangeWhatScriptsSee(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		var heaps [2]repl.Heap
+		var heaps [2]api.Heap
 		var begin [2]repl.Begin
 		var grouped *counted
 		var addresses []string

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -113,7 +114,7 @@ func TestOtherClientsSeeTheOrderOfLines(t *testing.T) {
 			return strings.ReplaceAll(strings.Join(changes, "\n"), "%[1]d", fmt.Sprintf("%03d", n))
 		}
 		other := c.Dial(1).Heap
-		for _, x := range []struct{ writer, reader repl.Heap }{{h, single{other}}, {single{other}, h}, {h, other}} {
+		for _, x := range []struct{ writer, reader api.Heap }{{h, single{other}}, {single{other}, h}, {h, other}} {
 			mustRun(t, x.writer, round(0))
 			writing, done := context.WithCancel(t.Context())
 			var writer sync.WaitGroup

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/internal/command/hold"
+	"dmalloc/internal/server/web"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -92,7 +93,7 @@ func TestLeaderlessHoldIsExplained(t *testing.T) {
 	} {
 		t.Run(tt.company.Name(), func(t *testing.T) {
 			withHoldableData(t, func(t *testing.T, l *shellLauncher) {
-				server := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+				server := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 				l.do("raft hold " + tt.company.String())
 				l.do("kill 1")
 				want := tt.company.Name() + " is held, and has no reachable leader"
@@ -173,7 +174,7 @@ func TestHTTPWaitsOutAHold(t *testing.T) {
 	} {
 		t.Run(tt.method+" "+tt.path, func(t *testing.T) {
 			withHoldableData(t, func(t *testing.T, l *shellLauncher) {
-				s := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+				s := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 				duringHold(l, 1, true, func() {
 					if w := s.ask(tt.method, tt.path, tt.body); w.Code >= 300 {
 						t.Errorf("the reply is %d %s, want success after the hold", w.Code, w.Body)
@@ -186,7 +187,7 @@ func TestHTTPWaitsOutAHold(t *testing.T) {
 
 func TestHoldOverHTTP(t *testing.T) {
 	withHoldableData(t, func(t *testing.T, l *shellLauncher) {
-		s := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+		s := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 		timesOut := func(method, query, body, text string) {
 			t.Helper()
 			begin := time.Now()
@@ -301,7 +302,7 @@ func TestHoldRefusesACommitAsAWhole(t *testing.T) {
 
 func TestViewsNameAHold(t *testing.T) {
 	withHoldableData(t, func(t *testing.T, l *shellLauncher) {
-		server := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+		server := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 		l.do("raft hold 1; kill 1; sleep 3s")
 		o := l.options()
 		o.Output = "table"

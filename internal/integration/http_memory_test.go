@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/server/web"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -55,7 +56,7 @@ func TestHTTPLeasedElsewhere(t *testing.T) {
 	slow.Skip(t)
 	testcluster.Run(t, func(t *testing.T) {
 		l := newShellLauncher(t, 3, testcluster.Companies(1))
-		s := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+		s := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 		l.do("lead all 0")
 		const lease = `{"address":"` + httpFirst + `","mode":"r"}`
 		if w := s.ask("POST", "/v1/leases", lease); w.Code != http.StatusCreated || w.Header().Get("Location") != "/v1/leases/"+httpFirst {
@@ -101,7 +102,7 @@ func TestHTTPReceiptsAskedFor(t *testing.T) {
 func TestHTTPPagesMakeTheList(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		l := newShellLauncher(t, 1, testcluster.Companies(3))
-		s := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+		s := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 		for size := range 40 {
 			l.do(fmt.Sprint("m ", 1+size*230))
 		}

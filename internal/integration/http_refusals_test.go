@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/server/web"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -16,7 +17,7 @@ func TestHTTPBadRequests(t *testing.T) {
 	slow.Skip(t)
 	testcluster.Run(t, func(t *testing.T) {
 		l := newShellLauncher(t, 3, testcluster.Companies(1), httpTwoReplicas)
-		s := newHTTPServer(t, l, httpLostCompany{httpHeap{l.conn.Heap}}, 1)
+		s := newHTTPServer(t, l, httpLostCompany{web.Client{Heap: l.conn.Heap}}, 1)
 		testcluster.Must[message.Job](t)(l.conn.AddJob(t.Context(), "trap", []byte(shellModule("\x00"))))
 		l.do("lead all 0; ns add todo")
 		state := func() string {

@@ -51,7 +51,7 @@ func TestHTTPGoodRequests(t *testing.T) {
 	slow.Skip(t)
 	testcluster.Run(t, func(t *testing.T) {
 		l := newShellLauncher(t, 3, testcluster.Companies(1), httpTwoReplicas, func(s *message.Settings) { s.WriteBack = true })
-		s, operations := newHTTPServer(t, l, httpOnePagerCall{httpLostCompany{httpHeap{l.conn.Heap}}}, 0), map[string]web.Operation{}
+		s, operations := newHTTPServer(t, l, httpOnePagerCall{httpLostCompany{web.Client{Heap: l.conn.Heap}}}, 0), map[string]web.Operation{}
 		l.do("lead all 0")
 		for _, op := range web.Operations() {
 			operations[op.ID] = op

@@ -12,33 +12,15 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/server/web"
-	"dmalloc/internal/server/web/documents"
-	"dmalloc/internal/server/web/features"
-	"dmalloc/internal/server/web/tables"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
-// httpHeap adapts a client to package web, as a node does.
-type httpHeap struct{ *client.Heap }
-
-func (h httpHeap) Idempotent(id message.ClientID, a client.Attempt) web.Heap {
-	return httpHeap{h.IdempotentAttempt(id, a)}
-}
-
-func (h httpHeap) Watch(ctx context.Context, seen []client.Seen) (documents.DocumentWatch, error) {
-	return h.OpenDocuments(ctx, seen)
-}
-
-func (h httpHeap) WatchKeys(ctx context.Context, table string, o client.WatchOptions) (tables.TableWatch, error) {
-	return h.OpenTableWatch(ctx, table, o)
-}
-
 // httpLostCompany is like shellLostCompany.
-type httpLostCompany struct{ httpHeap }
+type httpLostCompany struct{ web.Client }
 
 func (h httpLostCompany) Recover(ctx context.Context, company message.CompanyID, yes bool) (client.Recovery, error) {
-	return shellLostCompany{shellSteady(h.httpHeap)}.Recover(ctx, company, yes)
+	return shellLostCompany{shellSteady(h.Client)}.Recover(ctx, company, yes)
 }
 
 // httpServer is an HTTP server on a client of a cluster. Unlike the server of a node, it has a launcher, and survives any node.
@@ -50,7 +32,7 @@ type httpServer struct {
 // httpFirst is the address of the 100 bytes that newHTTPServer allocates.
 const httpFirst = shellFirst
 
-func newHTTPServer(t *testing.T, l *shellLauncher, heap features.Heap, node message.NodeID) *httpServer {
+func newHTTPServer(t *testing.T, l *shellLauncher, heap web.Heap, node message.NodeID) *httpServer {
 	t.Helper()
 	l.do("m 100")
 	s := testcluster.Must[*web.Server](t)(web.New(web.Config{Node: node, Heap: heap, Control: l, Graph: l.conn.Graph,
@@ -63,7 +45,7 @@ func newHTTPServer(t *testing.T, l *shellLauncher, heap features.Heap, node mess
 func httpTest(t *testing.T, test func(*testing.T, *httpServer)) {
 	t.Helper()
 	shellTest(t, func(t *testing.T, l *shellLauncher) {
-		s := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+		s := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 		l.do("ns add todo; kv table t text any")
 		test(t, s)
 	})

@@ -16,7 +16,7 @@ import (
 func TestNoRouteParsesAnOversizedValue(t *testing.T) {
 	const size, factor = 3 << 20, 8
 	shellTestAlone(t, func(t *testing.T, l *shellLauncher) { // alone, because it measures the allocations of the process
-		s := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
+		s := newHTTPServer(t, l, web.Client{Heap: l.conn.Heap}, 0)
 		l.do("ns add todo; ns add news custom; kv table t text any; kv table files content any")
 		rows := append(httpGoodRequests(),
 			httpGoodRequest{name: "importTable", method: "POST", path: "/v1/import/t", body: `{"key":"a","value":1}`},

@@ -20,7 +20,7 @@ func TestKeyedWriteThroughAHandle(t *testing.T) {
 			m := message.New(message.RECORD)
 			m.Client, m.Seq, m.Low = newSpanKey(), 1, 1
 			message.Set(m, message.RecordRequest{Step: message.RecordResult})
-			return testcluster.Must[*message.Message](t)(a.Heap().Forward(t.Context(), 0, m)).Index
+			return testcluster.Must[*message.Message](t)(a.Heap().RPC.Forward(t.Context(), 0, m)).Index
 		}
 		for _, size := range []int{8, 2 * message.MaxData} {
 			var block, successor struct{ Address, Handle string }

@@ -25,7 +25,7 @@ func TestEmbeddedClientsUseTheDerivedIdentity(t *testing.T) {
 		ok(setup.MakeNamespace(c.ctx, "p", message.Pager{Kind: message.PagerCustom}))(t)
 		// Only the first message matters, so the results are ignored.
 		calls := map[string]func(context.Context, *client.Heap){
-			"ForNodes":       func(ctx context.Context, h *client.Heap) { _ = h.Change(ctx, message.SCHEDULE, message.Schedule{}) },
+			"ForCommands":    func(ctx context.Context, h *client.Heap) { _, _ = h.MallocIn(ctx, 1, 8, "in") },
 			"BatchClient":    func(ctx context.Context, h *client.Heap) { _, _ = h.MallocBatch(ctx, []uint64{8}) },
 			"NameClient":     func(ctx context.Context, h *client.Heap) { _ = h.Unname(ctx, "x") },
 			"LeaseClient":    func(ctx context.Context, h *client.Heap) { _, _ = h.Lease(ctx, block, "r", time.Second) },

@@ -244,7 +244,7 @@ func TestKeyedTransactionThatWaited(t *testing.T) {
 			if op == message.PREPARE {
 				m.Value = message.MaxCompany // a home that does not exist cannot abort it
 			}
-			testcluster.Must[*message.Message](t)(heap.AtAddress(ctx, m))
+			testcluster.Must[*message.Message](t)(heap.RPC.AtAddress(ctx, m))
 		}
 		blocker(message.PREPARE, message.AppendItem(nil, &message.Item{Kind: message.AddWord, Address: word, Value: 10}))
 		add := client.Transaction{Do: []client.TxChange{{Kind: client.TxAdd, Address: word, Delta: 1}}}

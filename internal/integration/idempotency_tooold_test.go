@@ -94,7 +94,7 @@ func TestWriteBackOutlastsTooOld(t *testing.T) {
 		m := message.New(message.WRITE)
 		m.Address, m.Size, m.Data = testcluster.Must[message.Allocation](t)(h.Malloc(ctx, 8)).Address, 1, []byte("x")
 		m.Flags |= message.WriteBack
-		if a, err := h.Forward(ctx, 1, m); err != nil || a.Status != message.Done {
+		if a, err := h.RPC.Forward(ctx, 1, m); err != nil || a.Status != message.Done {
 			t.Errorf("%v, %v", a, err)
 		}
 	})

@@ -1,10 +1,13 @@
 package integration_test
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"testing"
 	"time"
 
+	"dmalloc/client/jobs"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -53,17 +56,44 @@ func TestJobIsFoundInTheCurrentDirectory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := outside.ForNodes.FindJob(ctx, "waits"); err != nil || got != second {
+		if got, err := jobs.Find(ctx, outside.JobClient, "waits"); err != nil || got != second {
 			t.Errorf("after it was replaced: %+v, %v; want %+v", got, err, second)
 		}
 		if err := heap.DropJob(ctx, "waits"); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := outside.ForNodes.FindJob(ctx, "waits"); message.CodeOf(err) != message.NoSuchJob {
+		if got, err := jobs.Find(ctx, outside.JobClient, "waits"); message.CodeOf(err) != message.NoSuchJob {
 			t.Errorf("after it was removed: %+v, %v", got, err)
 		}
 		if jobs, err := outside.Jobs(ctx); err != nil || len(jobs) != 0 {
 			t.Errorf("listed after it was removed: %+v, %v", jobs, err)
+		}
+	})
+}
+
+// A module of two pieces leaves none behind when it is replaced or removed.
+func TestModuleLifecycle(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h, ctx := testcluster.New(t, 1).Dial(0), t.Context()
+		pieces := func() int { return len(ok(jobs.UnlistedPieces(ctx, h.JobClient, &message.Directory{}))(t)) }
+
+		// A custom section makes the module longer than one piece.
+		const padding = 512 << 10
+		module := binary.AppendUvarint(append(fixture.WaitingJob(false), 0), padding)
+		module = append(module, make([]byte, padding)...)
+
+		first := ok(h.AddJob(ctx, "j", module))(t)
+		if got, err := jobs.Module(ctx, h.JobClient, first); err != nil || !bytes.Equal(got, module) {
+			t.Errorf("read %d of %d bytes: %v", len(got), len(module), err)
+		}
+		if _, err := h.AddJob(ctx, "j", module); err != nil || pieces() != 2 {
+			t.Errorf("after a replacement there are %d pieces, want 2: %v", pieces(), err)
+		}
+		if _, err := jobs.Module(ctx, h.JobClient, first); message.CodeOf(err) != message.NoSuchJob {
+			t.Errorf("reading the replaced module: %v", err)
+		}
+		if err := h.DropJob(ctx, "j"); err != nil || pieces() != 0 {
+			t.Errorf("after the removal there are %d pieces: %v", pieces(), err)
 		}
 	})
 }

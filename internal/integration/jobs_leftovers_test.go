@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/jobs"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -48,12 +49,12 @@ func TestNodesRemoveTheLeftoversOfModules(t *testing.T) {
 			ctx, h := t.Context(), c.Dial(0)
 			module := paddedModule(2)
 			kept := ok(h.AddJob(ctx, "kept", module))(t)
-			leftovers := func() int { return len(ok(h.UnlistedJobPieces(ctx, ok(h.Decided(ctx))(t)))(t)) }
+			leftovers := func() int { return len(ok(jobs.UnlistedPieces(ctx, h.JobClient, ok(h.Decided(ctx))(t)))(t)) }
 
 			_ = ok(h.AddJob(ctx, "removed", module))(t)
 			drop := message.New(message.JOBDROP) // all that a client does if it dies early in DropJob
 			drop.Data = []byte("removed")
-			check(t, ok(h.Forward(ctx, 0, drop))(t).Err())
+			check(t, ok(h.RPC.Forward(ctx, 0, drop))(t).Err())
 
 			if _, err := h.AddJob(ctx, "invalid", []byte("not a module")); err == nil {
 				t.Fatal("an invalid module was added, want an error")
@@ -77,7 +78,7 @@ func TestNodesRemoveTheLeftoversOfModules(t *testing.T) {
 			if n := leftovers(); n != 0 {
 				t.Errorf("%d pieces are left over, want none", n)
 			}
-			if got, err := h.JobModule(ctx, kept); !bytes.Equal(got, module) {
+			if got, err := jobs.Module(ctx, h.JobClient, kept); !bytes.Equal(got, module) {
 				t.Errorf("the listed module has %d bytes (%v), want %d", len(got), err, len(module))
 			}
 		})
@@ -94,7 +95,7 @@ func TestSlowUploadOfAModule(t *testing.T) {
 		delayRequests(slow, message.REGPUT, 90*time.Second)
 		job := ok(slow.AddJob(ctx, "slow", module))(t)
 		time.Sleep(leftoverPatience)
-		if got, err := h.JobModule(ctx, job); !bytes.Equal(got, module) {
+		if got, err := jobs.Module(ctx, h.JobClient, job); !bytes.Equal(got, module) {
 			t.Errorf("the slow module has %d bytes (%v), want %d", len(got), err, len(module))
 		}
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/commit"
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
@@ -185,7 +186,7 @@ func TestListingNoticesAnExpiredLock(t *testing.T) {
 			case m.Op == message.COMMITPREPARED && !expired:
 				expired = true
 				for _, l := range locks { // as the owners do after two seconds
-					if err = writer.Settle(ctx, l.Company, message.CompanyID(l.Value), l.Txn); err != nil {
+					if err = commit.Settle(ctx, writer.RPC, l.Company, message.CompanyID(l.Value), l.Txn); err != nil {
 						t.Error(err)
 					}
 				}
@@ -201,7 +202,7 @@ func TestListingNoticesAnExpiredLock(t *testing.T) {
 			t.Errorf("after %d moves the listing has %v; it took locks: %t", moves, keys, expired)
 		}
 		for company := message.CompanyID(1); company <= 2; company++ {
-			if prepared := testcluster.Must[*message.Message](t)(writer.Forward(ctx, company, message.New(message.LOOK))).Data; len(prepared) > 0 {
+			if prepared := testcluster.Must[*message.Message](t)(writer.RPC.Forward(ctx, company, message.New(message.LOOK))).Data; len(prepared) > 0 {
 				t.Errorf("company %s still has a lock", company)
 			}
 		}

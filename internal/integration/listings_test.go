@@ -88,7 +88,7 @@ func TestListingsDuringAnOutage(t *testing.T) {
 		_, out, _ := l.run(repl.Options{Output: "json"}, "begin; kv ls t")
 		wantTexts(t, "a scan in a transaction", out, code, `!"keys"`)
 
-		s := testcluster.Must[*web.Server](t)(web.New(web.Config{Heap: httpHeap{l.Nodes[3].Heap()}}))
+		s := testcluster.Must[*web.Server](t)(web.New(web.Config{Heap: web.Client{Heap: l.Nodes[3].Heap()}}))
 		for path, texts := range map[string][]string{
 			"allocations":                 {"503 ", code, missing, `"company":3`},
 			"allocations?limit=1":         {"503 ", `"missing_companies":[1]`, `"next":"0x5020`},

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	stored "dmalloc/client/documents"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/documents"
@@ -102,7 +103,7 @@ func TestLiveDocuments(t *testing.T) {
 // companyOf returns the company that stores a document.
 func companyOf(h *testcluster.Cluster, name string) message.CompanyID {
 	h.T.Helper()
-	return testcluster.Must[message.CompanyID](h.T)(h.Heap().MirrorPlace(h.T.Context(), name))
+	return testcluster.Must[message.CompanyID](h.T)(stored.MirrorPlace(h.T.Context(), h.Heap().Store, name))
 }
 
 // leaderOf returns the node that leads the company of a document.
@@ -316,7 +317,7 @@ func TestLiveDocumentInATransaction(t *testing.T) {
 			m := message.New(op)
 			m.Address = id.Base()
 			change(m)
-			return testcluster.Must[*message.Message](t)(heap.AtAddress(ctx, m))
+			return testcluster.Must[*message.Message](t)(heap.RPC.AtAddress(ctx, m))
 		}
 		stored := ask(message.GET, func(m *message.Message) { m.Data = key })
 		old := stored.Data[:stored.Size]

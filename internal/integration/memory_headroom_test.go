@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/client/mapped"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -44,7 +45,7 @@ func TestLargeAllocationsLeaveHeadroom(t *testing.T) {
 				check(t, h.Free(ctx, a.Address))
 			}
 		}
-		if m := ok(h.MapWith(ctx, "", capacity, true))(t); m.Size != capacity { // shared memory cannot span companies
+		if m := ok(mapped.MapWith(ctx, h.MapClient, "", capacity, true))(t); m.Size != capacity { // shared memory cannot span companies
 			t.Errorf("mapped %d bytes, want %d", m.Size, capacity)
 		}
 		ok(h.Malloc(ctx, 4*capacity))(t)

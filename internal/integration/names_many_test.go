@@ -159,7 +159,7 @@ func TestNamesAfterRecovery(t *testing.T) {
 		c.Wait("the recovery", func() bool {
 			d := c.directory()
 			survivor := d.Company(1).Owners[0]
-			return c.heap.Change(c.ctx, message.RECOVER, message.Move{Company: 1, Node: survivor.Node, From: survivor.Replica, Epoch: d.Epoch}) == nil
+			return c.heap.RPC.Change(c.ctx, message.RECOVER, message.Move{Company: 1, Node: survivor.Node, From: survivor.Replica, Epoch: d.Epoch}) == nil
 		})
 		c.resolves("kept", kept)
 		_, err := c.heap.Idempotent(message.ClientID{2}).MallocNamed(c.ctx, 64, "kept")

@@ -43,7 +43,7 @@ func TestRecoveryFromAReplicaWithAPendingName(t *testing.T) {
 			if len(names) != 1 || names[0].Address != kept {
 				t.Errorf("the names are %v, want only kept", names)
 			}
-			if a := ok(c.Nodes[survivor].Heap().Forward(c.ctx, 1, m))(t); a.Status != message.TooOld {
+			if a := ok(c.Nodes[survivor].Heap().RPC.Forward(c.ctx, 1, m))(t); a.Status != message.TooOld {
 				t.Errorf("a retry of the lost request got %v, want TooOld", a.Err())
 			}
 			ok(h.MallocNamed(c.ctx, 64, "ghost"))(t)

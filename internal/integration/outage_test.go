@@ -200,7 +200,7 @@ func TestEveryRouteReturnsWithoutAMajority(t *testing.T) {
 	const limit = 2 * web.MaxTimeout
 	waitsByDesign := []string{"acquireLock", "pollPager"} // for as long as the field wait says
 	eachOutage(t, func(t *testing.T, l *shellLauncher, snapshot []byte) {
-		s := testcluster.Must[*web.Server](t)(web.New(web.Config{Heap: httpHeap{l.conn.Heap}, Control: outageLauncher{l}, Graph: l.conn.Graph}))
+		s := testcluster.Must[*web.Server](t)(web.New(web.Config{Heap: web.Client{Heap: l.conn.Heap}, Control: outageLauncher{l}, Graph: l.conn.Graph}))
 		defer s.Close(t.Context())
 		names := strings.NewReplacer("/config", "/block", "/accounts", "/t", "/nodes/3", "/nodes/1", "/nodes/4", "/nodes/1", "$token", "1", "$rev", "1", "timeout=10m", "")
 		// origins and list share a mutex, for which virtual time cannot wait.
@@ -248,7 +248,7 @@ func TestCommandsGiveUpOnAPreparedTransaction(t *testing.T) {
 		m := message.New(message.PREPARE)
 		m.Address, m.Txn, m.Value = message.CompanyID(1).Base(), message.Txn{Client: message.ClientID{1}, Seq: 1}, message.MaxCompany
 		m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: append(id, 0)}) // the table's marker, which a drop sets
-		if err := testcluster.Must[*message.Message](t)(l.conn.AtAddress(t.Context(), m)).Err(); err != nil {
+		if err := testcluster.Must[*message.Message](t)(l.conn.RPC.AtAddress(t.Context(), m)).Err(); err != nil {
 			t.Fatal(err)
 		}
 		if _, _, said := l.run(repl.Options{Timeout: time.Second}, "kv drop t"); !strings.Contains(said, "timed out while waiting for transactions on the keys to finish; some of the data may be gone") {

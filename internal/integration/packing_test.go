@@ -193,7 +193,7 @@ func TestLoadWidensAPackedHeap(t *testing.T) {
 		}
 		m := message.New(message.WIDEN) // from a second leader that was overloaded at the same time
 		m.Value = 1
-		if reply := ok(c.Heap().Forward(ctx, 0, m))(t); reply.Status != message.Stale {
+		if reply := ok(c.Heap().RPC.Forward(ctx, 0, m))(t); reply.Status != message.Stale {
 			t.Errorf("a repeated WIDEN: %v", reply)
 		}
 	})

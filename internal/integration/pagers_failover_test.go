@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/client/documents"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/paging"
 	"dmalloc/internal/testing/testcluster"
@@ -154,7 +155,7 @@ func TestWriteRefusedDuringItsCall(t *testing.T) {
 		s, id := newScene(t, testcluster.New(t, 1), "overlap"), newClientID()
 		p := s.serve(client.PagerConfig{Write: func(ctx context.Context, _ *client.PagerCall) (*client.Document, error) {
 			d := testcluster.Must[*message.Directory](t)(s.heap.Decided(ctx))
-			deposed, err := s.heap.Idempotent(id).CachedDocument(d, s.ns, "a")
+			deposed, err := documents.OpenCached(s.heap.Idempotent(id).Store, d, s.ns, "a")
 			if err == nil {
 				_, err = deposed.RecordRefusal(ctx, paging.Refusal{Code: message.Missing, Text: "no such document; nothing was changed"})
 			}

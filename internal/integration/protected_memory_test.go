@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/client/mapped"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -36,7 +37,7 @@ func newProtectedCluster(t *testing.T) protectedCluster {
 	admin := c.dialAs(0, message.Admin)
 	file := &message.FileChange{Reserve: 1 << 20, UID: new(uint32(1000))}
 	inCompany := &message.Mapping{Address: message.CompanyID(1).Base() + message.PageSize}
-	c.at = testcluster.Must[*message.Mapping](t)(admin.MapStep(t.Context(), inCompany, message.MapCreate, message.MapStep{File: file})).Address
+	c.at = testcluster.Must[*message.Mapping](t)(mapped.MapStep(t.Context(), admin.MapClient, inCompany, message.MapCreate, message.MapStep{File: file})).Address
 	testcluster.Must[uint64](t)(admin.WriteAt(t.Context(), []byte(programSecret), c.at))
 	return c
 }
@@ -79,7 +80,7 @@ func memoryCalls(ctx context.Context, h *client.Heap, a message.Addr) map[string
 	_, _, all["CompareAndSwap"] = h.CompareAndSwap(ctx, a, 0, 1)
 	_, all["FetchAdd"] = h.FetchAdd(ctx, a, 1)
 	_, all["MapAt"] = h.MapAt(ctx, a)
-	_, all["a READ that claims a caller"] = h.AtAddress(ctx, forged)
+	_, all["a READ that claims a caller"] = h.RPC.AtAddress(ctx, forged)
 	return all
 }
 

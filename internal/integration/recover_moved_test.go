@@ -83,7 +83,7 @@ func TestRepairAmidTransactions(t *testing.T) {
 		abandon := func(seq uint64) error { // the leader ends the transaction two seconds later
 			m := message.New(message.PREPARE)
 			m.Txn, m.Value, m.Data = message.Txn{Client: message.ClientID{1}, Seq: seq}, 1, message.AppendItem(nil, &shared)
-			a, err := h.Forward(ctx, 3, m)
+			a, err := h.RPC.Forward(ctx, 3, m)
 			if err != nil {
 				return err
 			}
@@ -107,7 +107,7 @@ func TestRepairAmidTransactions(t *testing.T) {
 			_, err := h.Recover(ctx, 3, true)
 			return err == nil
 		})
-		check(t, h.RepairCompany(ctx, table, 3))
+		check(t, h.Store.RepairIn(ctx, table, 3))
 	})
 }
 

@@ -240,7 +240,7 @@ func TestLyingClient(t *testing.T) {
 			}
 		}
 		r := byzantineClient{h, signed.NewKey(make([]byte, 32))}
-		if err := h.Nodes[0].Heap().Change(ctx, message.REGKEY, message.Writer{Key: r.key.Public()}); err != nil {
+		if err := h.Nodes[0].Heap().RPC.Change(ctx, message.REGKEY, message.Writer{Key: r.key.Public()}); err != nil {
 			t.Fatal(err)
 		}
 		if _, ok := r.certify(ctx, "in reserve"); !ok {

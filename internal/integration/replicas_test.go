@@ -153,7 +153,7 @@ func TestReplicasGrowFromOne(t *testing.T) {
 			for wait.Sleep(reading, time.Microsecond) {
 				m := message.New(message.READ)
 				m.Address, m.Size, m.Flags = address, 8, message.Confirm
-				_, _ = h.Forward(reading, 1, m) // only its ReadIndex matters
+				_, _ = h.RPC.Forward(reading, 1, m) // only its ReadIndex matters
 			}
 		})
 		c.set(1)

@@ -44,7 +44,7 @@ func TestKilledRestoreReleasesWrites(t *testing.T) {
 		// The hold of an ordinary snapshot stays until the next log entry if its client dies, but it blocks nothing.
 		m := message.New(message.SNAP)
 		m.Value, m.Token, m.Length = message.SnapHold, 1, 1000
-		check(t, ok(c.Heap().Forward(ctx, 1, m))(t).Err())
+		check(t, ok(c.Heap().RPC.Forward(ctx, 1, m))(t).Err())
 		time.Sleep(2 * time.Second)
 		expectVerdictPart(t, h, "healthy")
 	})

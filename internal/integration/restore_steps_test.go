@@ -117,7 +117,7 @@ func (x *stepped) shell(ctx context.Context, format string, args ...any) (string
 }
 
 func (x *stepped) memoryRequest(method string, body []byte) (data []byte, err error) {
-	s := ok(web.New(web.Config{Heap: httpHeap{x.h.Heap}}))(x.t)
+	s := ok(web.New(web.Config{Heap: web.Client{Heap: x.h.Heap}}))(x.t)
 	defer s.Close(x.t.Context())
 	w := httptest.NewRecorder()
 	defer func() {

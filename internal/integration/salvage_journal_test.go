@@ -27,7 +27,7 @@ func TestSalvageReadsTheJournal(t *testing.T) {
 			check(t, wait.Each(companies, func(id message.CompanyID) error {
 				m := message.New(message.MALLOC)
 				m.Size = 8
-				a, err := c.Heap().Forward(ctx, id, m)
+				a, err := c.Heap().RPC.Forward(ctx, id, m)
 				if err != nil {
 					return err
 				}

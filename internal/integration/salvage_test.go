@@ -369,7 +369,7 @@ func TestSalvageLetsAPendingNameBeRetried(t *testing.T) {
 		if all := ok(restored.Table(t.Context(), 0, 10))(t); len(all) != 0 {
 			t.Fatalf("the unconfirmed allocation was restored: %+v", all)
 		}
-		a := ok(restored.ForNodes.Forward(t.Context(), 1, m))(t)
+		a := ok(restored.RPC.Forward(t.Context(), 1, m))(t)
 		check(t, a.Err())
 		if got := ok(restored.Named(t.Context(), "late"))(t); got != a.Address {
 			t.Errorf("the name refers to %s, but the retry allocated %s", got, a.Address)

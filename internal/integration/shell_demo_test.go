@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -50,7 +50,7 @@ type demoReply struct {
 }
 
 // openDemoShell opens a shell. wrap, if not nil, returns the client that the demo gets.
-func openDemoShell(t *testing.T, l *shellLauncher, wrap func(*client.Heap) drill.Heap) *demoShell {
+func openDemoShell(t *testing.T, l *shellLauncher, wrap func(*client.Heap) api.Heap) *demoShell {
 	s := &demoShell{shellLauncher: l, t: t, lines: make(chan string), ready: make(chan struct{}), ended: make(chan struct{})}
 	o := l.options()
 	o.Output = "json"
@@ -64,7 +64,7 @@ func openDemoShell(t *testing.T, l *shellLauncher, wrap func(*client.Heap) drill
 		}
 		return copy(p, line+"\n"), nil
 	})
-	o.Dialer = func(context.Context, message.NodeID) (drill.Heap, func(), error) {
+	o.Dialer = func(context.Context, message.NodeID) (api.Heap, func(), error) {
 		conn := l.Dial(l.conn.Home())
 		if wrap != nil {
 			return wrap(conn.Heap), func() {}, nil
@@ -221,7 +221,7 @@ func (h *electingHeap) Companies(ctx context.Context) ([]client.Company, error) 
 
 func TestDemoUsesACompanyThatIsElectingALeader(t *testing.T) {
 	demoTest(t, 1, 2, func(t *testing.T, l *shellLauncher) {
-		s := openDemoShell(t, l, func(h *client.Heap) drill.Heap { return &electingHeap{Heap: h} })
+		s := openDemoShell(t, l, func(h *client.Heap) api.Heap { return &electingHeap{Heap: h} })
 		s.must("demo")
 
 		blocks := s.table()
@@ -269,7 +269,7 @@ func TestDemoLeavesAReusedAddressAlone(t *testing.T) {
 				replaced.Store(&a)
 				contents <- seen.Data
 			}
-			s := openDemoShell(t, l, func(h *client.Heap) drill.Heap {
+			s := openDemoShell(t, l, func(h *client.Heap) api.Heap {
 				return demoHeap{Heap: h, transact: func(tx client.Transaction, send func() error) error {
 					if replaced.Load() == nil { // the first write of demo-1
 						replace(tx.If[0])
@@ -352,7 +352,7 @@ func TestDemoSettlesUnknownOutcomes(t *testing.T) {
 			}
 			return message.Errorf(message.Timeout, "the outcome is unknown")
 		}
-		s := openDemoShell(t, l, func(h *client.Heap) drill.Heap {
+		s := openDemoShell(t, l, func(h *client.Heap) api.Heap {
 			return demoHeap{
 				Heap:     h,
 				malloc:   unreliable,
@@ -373,7 +373,7 @@ func TestDemoFindsALostChange(t *testing.T) {
 	for name, kind := range map[string]client.TxKind{"write": client.TxWrite, "free": client.TxFree} {
 		testcluster.Subtest(t, name, func(t *testing.T) {
 			var dropped atomic.Bool
-			s := openDemoShell(t, newShellLauncher(t, 1, testcluster.Companies(1)), func(h *client.Heap) drill.Heap {
+			s := openDemoShell(t, newShellLauncher(t, 1, testcluster.Companies(1)), func(h *client.Heap) api.Heap {
 				return demoHeap{Heap: h, transact: func(tx client.Transaction, send func() error) error {
 					if tx.Do[0].Kind == kind && !dropped.Swap(true) {
 						return nil // acknowledged, but never applied
@@ -477,7 +477,7 @@ func TestDemoEndsWithItsShell(t *testing.T) {
 func TestDemoReportsABlockThatItCannotFree(t *testing.T) {
 	demoTest(t, 1, 1, func(t *testing.T, l *shellLauncher) {
 		var refusing atomic.Bool
-		s := openDemoShell(t, l, func(h *client.Heap) drill.Heap {
+		s := openDemoShell(t, l, func(h *client.Heap) api.Heap {
 			return demoHeap{Heap: h, transact: func(_ client.Transaction, send func() error) error {
 				if refusing.Load() {
 					return message.Errorf(message.Busy, "the block is in use")

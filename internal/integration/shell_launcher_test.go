@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/core/observe/health"
@@ -115,7 +116,7 @@ func (l *shellLauncher) Revive(ctx context.Context, id message.NodeID, wipe bool
 		if err := os.RemoveAll(l.Dir(id)); err != nil {
 			return err
 		}
-		if err := l.Heap().Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: l.incarnations[id]}); err != nil {
+		if err := l.Heap().RPC.Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: l.incarnations[id]}); err != nil {
 			return err
 		}
 	}
@@ -174,14 +175,14 @@ func (l *shellLauncher) RemoveNode(ctx context.Context, id message.NodeID, progr
 		_, err = ring.CheckRemoval(d, id, func(id message.NodeID) bool { return l.Nodes[id] != nil }, nil)
 	}
 	if err == nil {
-		err = l.Heap().Dismiss(ctx, id)
+		err = membership.Dismiss(ctx, l.Heap().RPC, id)
 	}
 	if err != nil {
 		return client.Removal{}, err
 	}
 	r := ring.Removal(d, id)
 	progress(r.Text)
-	l.Wait("the node to leave", func() bool { return l.Heap().Gone(ctx, id) == nil })
+	l.Wait("the node to leave", func() bool { return membership.Gone(ctx, l.Heap().RPC, id) == nil })
 	l.Stop(id)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -114,18 +115,18 @@ func shellCheckJSON(t *testing.T, line, out string) {
 // leaders with `lead all` before any command whose output depends on them.
 var shellScripts = map[string]struct {
 	nodes, companies int
-	stub             func(shellSteady) repl.Heap
+	stub             func(shellSteady) api.Heap
 }{
 	"cluster":   {nodes: 3, companies: 2},
-	"documents": {stub: func(h shellSteady) repl.Heap { return &shellRemote{shellSteady: h} }},
-	"drill":     {stub: func(h shellSteady) repl.Heap { return shellDamaged{h} }},
+	"documents": {stub: func(h shellSteady) api.Heap { return &shellRemote{shellSteady: h} }},
+	"drill":     {stub: func(h shellSteady) api.Heap { return shellDamaged{h} }},
 	"explain":   {nodes: 3},
 	"faults":    {nodes: 3},
-	"heap":      {stub: func(h shellSteady) repl.Heap { return shellManyRows{h} }},
-	"maps":      {stub: func(h shellSteady) repl.Heap { return &shellPrograms{shellSteady: h} }},
-	"members":   {nodes: 3, stub: func(h shellSteady) repl.Heap { return shellLostCompany{h} }},
-	"registers": {nodes: 3, stub: func(h shellSteady) repl.Heap { return shellOddRegisters{h} }},
-	"snap":      {companies: 3, stub: func(h shellSteady) repl.Heap { return shellDamaged{h} }},
+	"heap":      {stub: func(h shellSteady) api.Heap { return shellManyRows{h} }},
+	"maps":      {stub: func(h shellSteady) api.Heap { return &shellPrograms{shellSteady: h} }},
+	"members":   {nodes: 3, stub: func(h shellSteady) api.Heap { return shellLostCompany{h} }},
+	"registers": {nodes: 3, stub: func(h shellSteady) api.Heap { return shellOddRegisters{h} }},
+	"snap":      {companies: 3, stub: func(h shellSteady) api.Heap { return shellDamaged{h} }},
 	"top":       {nodes: 3},
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	chunks "dmalloc/client/snapshots"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/server/service"
@@ -99,7 +100,7 @@ func TestLateCutIsReleased(t *testing.T) {
 		for _, step := range []uint64{message.SnapHold, message.SnapCapture} {
 			m := message.New(message.SNAP)
 			m.Company, m.Value, m.Token, m.Length = 1, step, token, 1000
-			if a := ok(heap.Forward(ctx, 1, m))(t); a.Status != message.Done {
+			if a := ok(heap.RPC.Forward(ctx, 1, m))(t); a.Status != message.Done {
 				t.Fatal(a)
 			}
 		}
@@ -137,7 +138,7 @@ func TestUnlistedSnapshotSurvivesRestart(t *testing.T) {
 		heap = h.Heap()
 		time.Sleep(5 * time.Second) // the node collects garbage when it starts, and retries until it can read the directory
 		row.ID = ids["late"]
-		if err := heap.Change(ctx, message.KEEP, row); err != nil {
+		if err := heap.RPC.Change(ctx, message.KEEP, row); err != nil {
 			t.Fatal(err)
 		}
 
@@ -159,5 +160,5 @@ func manifestOf(t *testing.T, heap *client.Heap, id string) image.Piece {
 	if err := name.UnmarshalText([]byte(id)); err != nil {
 		t.Fatal(err)
 	}
-	return testcluster.Must[[]image.Piece](t)(heap.Pieces(t.Context(), []message.NodeID{0}).Get([]image.Name{name}))[0]
+	return testcluster.Must[[]image.Piece](t)(chunks.NewChunkReader(t.Context(), heap.SnapshotClient, []message.NodeID{0}).Get([]image.Name{name}))[0]
 }

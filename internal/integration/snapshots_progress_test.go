@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -25,7 +26,7 @@ func TestPollsKeepCutAndFreeze(t *testing.T) {
 		for _, step := range []uint64{message.SnapHold, message.SnapCaptureHeld} {
 			m := message.New(message.SNAP)
 			m.Company, m.Value, m.Token = company, step, token
-			if a := ok(heap.Forward(ctx, company, m))(t); a.Status != message.Done {
+			if a := ok(heap.RPC.Forward(ctx, company, m))(t); a.Status != message.Done {
 				t.Fatal(a)
 			}
 		}
@@ -42,7 +43,7 @@ func TestPollsKeepCutAndFreeze(t *testing.T) {
 		state := func() (stored, frozen bool) {
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			_, missing := heap.Pieces(ctx, []message.NodeID{0}).Get([]image.Name{kept.Image})
+			_, missing := snapshots.NewChunkReader(ctx, heap.SnapshotClient, []message.NodeID{0}).Get([]image.Name{kept.Image})
 			_, blocked := heap.FetchAdd(short, x.Address, 1)
 			return missing == nil, blocked != nil
 		}

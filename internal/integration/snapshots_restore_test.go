@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -27,7 +28,7 @@ func TestAbandonedRestore(t *testing.T) {
 		c, _ := x.Address.Company()
 		freeze := message.New(message.SNAP)
 		freeze.Company, freeze.Value, freeze.Token = c, message.SnapHold, token
-		if a := testcluster.Must[*message.Message](t)(heap.Forward(ctx, c, freeze)); a.Status != message.Done {
+		if a := testcluster.Must[*message.Message](t)(heap.RPC.Forward(ctx, c, freeze)); a.Status != message.Done {
 			t.Fatal(a)
 		}
 		short, end := context.WithTimeout(ctx, 300*time.Millisecond)
@@ -35,16 +36,16 @@ func TestAbandonedRestore(t *testing.T) {
 			t.Errorf("a frozen company counts: %v", err)
 		}
 		end()
-		if err := heap.AbortRestore(ctx, c, before.Company(c).Generation+1, token); err != nil { // as if it had been restored meanwhile
+		if err := snapshots.AbortRestore(ctx, heap.SnapshotClient, c, before.Company(c).Generation+1, token); err != nil { // as if it had been restored meanwhile
 			t.Error(err)
 		}
-		if err := heap.AbortRestore(ctx, c, before.Company(c).Generation, token); err != nil {
+		if err := snapshots.AbortRestore(ctx, heap.SnapshotClient, c, before.Company(c).Generation, token); err != nil {
 			t.Error(err)
 		}
 		if _, err := heap.FetchAdd(ctx, x.Address, 1); err != nil {
 			t.Error(err)
 		}
-		if err := heap.Change(ctx, message.RESTORE, message.Restore{Epoch: before.Epoch}); message.CodeOf(err) != message.Stale {
+		if err := heap.RPC.Change(ctx, message.RESTORE, message.Restore{Epoch: before.Epoch}); message.CodeOf(err) != message.Stale {
 			t.Errorf("the restore is done later: %v", err)
 		}
 	})

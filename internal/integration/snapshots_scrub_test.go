@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/internal/testing/testcluster"
@@ -110,7 +111,7 @@ func TestScrubRepairsFlippedBits(t *testing.T) {
 		}
 		whole := func() bool {
 			// KeptSnapshots gives up on nodes that the race detector slows down, and their abandoned queries would pile up.
-			all, err := heap.KeptElsewhere(ctx, message.NoNode)
+			all, err := snapshots.StatusExcept(ctx, heap.SnapshotClient, message.NoNode)
 			return err == nil && len(all) == 1 && all[0].Copies == 3
 		}
 		h.Wait("all nodes to have the snapshot", whole)

@@ -23,7 +23,7 @@ func halfDrop(t *testing.T, h *client.Conn, name string) {
 	id := ok(hex.DecodeString(ok(h.Decided(t.Context()))(t).Table(name).ID))(t)
 	m := message.New(message.CHANGE)
 	m.Data = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: slots.MarkerKey(string(id)), Value: slots.MarkerDropped})
-	check(t, ok(h.Forward(t.Context(), 2, m))(t).Err())
+	check(t, ok(h.RPC.Forward(t.Context(), 2, m))(t).Err())
 }
 
 // fillTableAndNamespace creates the table t and the namespace n with 8 keys each.
@@ -197,7 +197,7 @@ func TestDropSucceedsIfANodeIsFaster(t *testing.T) {
 			})
 			if kind == "plain" {
 				check(t, h.DropTable(ctx, "t"))
-				check(t, h.Change(ctx, message.TABLEDROP, table)) // a late repetition of the last step
+				check(t, h.RPC.Change(ctx, message.TABLEDROP, table)) // a late repetition of the last step
 				return
 			}
 			if err := h.Idempotent(message.ClientID{1}).DropTable(first, "t"); (err != nil) != (kind == "retried") {

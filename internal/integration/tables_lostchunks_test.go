@@ -46,7 +46,7 @@ func TestFilesAfterARollback(t *testing.T) {
 		}
 		h.SetTrace(nil)
 
-		testcluster.Must[*message.Message](t)(h.Forward(ctx, 1, lose))
+		testcluster.Must[*message.Message](t)(h.RPC.Forward(ctx, 1, lose))
 		if _, err := h.TableSave(ctx, "f", key, io.Discard); message.CodeOf(err) != message.Missing {
 			t.Fatalf("a download without a chunk returned %v", err)
 		}

@@ -84,7 +84,7 @@ func (p packedCluster) allocate(c message.CompanyID, size uint64) message.Addr {
 	p.t.Helper()
 	m := message.New(message.MALLOC)
 	m.Size = size
-	a, err := p.Heap().Forward(p.ctx(), c, m)
+	a, err := p.Heap().RPC.Forward(p.ctx(), c, m)
 	check(p.t, err)
 	check(p.t, a.Err())
 	return a.Address
@@ -186,7 +186,7 @@ func TestPackedTablePlacement(t *testing.T) {
 		check(p.t, p.put("hot", "k", 10))
 		widen := message.New(message.WIDEN)
 		widen.Value = 1
-		check(p.t, testcluster.Must[*message.Message](p.t)(p.Heap().Forward(p.ctx(), 0, widen)).Err())
+		check(p.t, testcluster.Must[*message.Message](p.t)(p.Heap().RPC.Forward(p.ctx(), 0, widen)).Err())
 		p.Wait("a small table has spread", func() bool { return p.placement("hot") == "[{1 128} {2 128}]" })
 		p.create("later")
 		if x := p.table("later"); x.Companies != 3 || x.Moves != 0 {

@@ -162,7 +162,7 @@ func TestNewTablesNeedNoRetry(t *testing.T) {
 				check(t, h.Lead(ctx, x.ID, x.Owners[i].Node))
 			}
 		}
-		check(t, h.Change(ctx, message.TABLEADD, message.Table{Name: "t", ID: "0123456789abcdef", Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}}))
+		check(t, h.RPC.Change(ctx, message.TABLEADD, message.Table{Name: "t", ID: "0123456789abcdef", Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}}))
 		h.SetTrace(func(e client.Event) {
 			if m := e.Message; m != nil && m.Status != message.Done && m.Status != message.NotLeader {
 				t.Errorf("a put was refused: %v", m.Err())

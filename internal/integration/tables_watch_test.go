@@ -194,7 +194,7 @@ func (c watchCluster) testSharing(t *testing.T) {
 	for _, k := range crowd {
 		k.watch.Close()
 	}
-	c.Wait("the goroutines end with the last watch", func() bool { return goroutinesIn("client/internal/keywatch.") == 0 })
+	c.Wait("the goroutines end with the last watch", func() bool { return goroutinesIn("internal/client/keywatch.") == 0 })
 }
 
 func (c watchCluster) testEvents(t *testing.T) {

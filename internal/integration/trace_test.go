@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/server/observe/recorder"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
@@ -38,7 +38,7 @@ func (s traceShell) run(output, script string) string {
 	var out shellBuffer
 	o := s.options()
 	o.Output, o.Yes, o.In, o.Out, o.Err = output, true, strings.NewReader(strings.ReplaceAll(script, " _", " "+traceAddress)), &out, &out
-	o.Dialer = func(_ context.Context, n message.NodeID) (drill.Heap, func(), error) {
+	o.Dialer = func(_ context.Context, n message.NodeID) (api.Heap, func(), error) {
 		return s.Dial(n).Heap, func() {}, nil
 	}
 	repl.Run(s.t.Context(), o)

@@ -18,6 +18,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
+	"dmalloc/client/documents"
 	"dmalloc/client/mem"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/testing/exports"
@@ -32,7 +33,7 @@ var (
 		client.Heap.TableScan client.Heap.TableRows client.Heap.TableCount client.Table.Scan client.Table.ScanRange client.Table.Count
 		client.Table.Keys client.Table.TTL client.Ref.Get client.Ref.Raw client.Heap.TableTidy
 		client.Heap.ReadBatch client.Heap.TableGetBatch client.Heap.TableGetBatchUpTo client.Table.GetBatch
-		client.ForNodes.MirrorPlace client.ForNodes.ReadBatchTogether`)
+		client.ForCommands.ReadBatchTogether`)
 	readsSnapshot = strings.Fields(`client.Heap.Lookup client.Heap.Table client.Heap.Named client.Heap.Names client.Heap.NamesFrom client.Heap.NamesOf
 		client.Heap.Tables client.Heap.Namespaces
 		client.Heap.ExportTable`)
@@ -44,8 +45,8 @@ var (
 		client.Heap.MallocBatch client.Heap.MallocHandles client.Heap.FreeBatch client.Heap.WriteBatch client.Heap.TablePutBatch client.Table.PutBatch
 		client.Heap.EditDocument client.Heap.DropDocument client.Table.Put client.Table.PutIf client.Table.Remove client.Content.Put`)
 	// These cannot return an error. They must send nothing.
-	silent = strings.Fields(`client.WithPast client.WithRestoreFence client.WithHandles client.WithReceipts client.StillLeaving client.Heap.TookOver client.ForNodes.Knows
-		client.ForNodes.Replica client.ForNodes.Applied client.ForNodes.Mapds client.ForNodes.AuditRegister client.ForNodes.Pieces`)
+	silent = strings.Fields(`client.WithPast client.WithRestoreFence client.WithHandles client.WithReceipts client.StillLeaving client.Heap.TookOver 
+		client.ForCommands.Mapds`)
 )
 
 // scopeFixture is a heap with one of everything, and a value of each exported type whose methods take a context.
@@ -69,7 +70,7 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 	ok(h.MakeNamespace(ctx, "n", message.Pager{}))(t)
 	ok(h.PutDocument(ctx, "n/d", &client.Document{}, client.AnyVersion))(t)
 	ok(h.MakeNamespace(ctx, "p", message.Pager{Kind: message.PagerCustom}))(t)
-	cached := ok(h.CachedDocument(ok(h.Decided(ctx))(t), "p", "d"))(t)
+	cached := ok(documents.OpenCached(h.Store, ok(h.Decided(ctx))(t), "p", "d"))(t)
 	content := client.ContentOf[int](h.Heap, "c", 0)
 	ref := ok(content.Put(ctx, new(int)))(t)
 	f.snapshot = ok(h.Snap(ctx, ""))(t).ID
@@ -89,7 +90,7 @@ func newScopeFixture(t *testing.T) *scopeFixture {
 	offline := ok(copy.Open(ctx, filepath.Join(t.TempDir(), "copy"), f.dial(), copy.Options{}))(t)
 	t.Cleanup(func() { _ = offline.Close() })
 	for name, v := range map[string]any{
-		"client.Heap": h.Heap, "client.ForNodes": h.ForNodes, "client.Control": control, "client.Session": ok(h.Begin(ctx))(t),
+		"client.Heap": h.Heap, "client.ForCommands": h.ForCommands, "client.Control": control, "client.Session": ok(h.Begin(ctx))(t),
 		"client.Table": client.TableOf[string, int](h.Heap, "t"), "client.Content": content, "client.Ref": ref,
 		"client.Lock": f.lock, "client.TableWatch": watch, "client.Pager": h.NewPager("p", client.PagerConfig{}), "documents.CachedDocument": cached,
 		"copy.Copy": offline, "copy.Web": webUpstream(f.Cluster, "http://"+web), "mem.Region": &mem.Region{}, "mem.Ptr": mem.Ptr[int]{},
@@ -168,7 +169,7 @@ func withContext(t *testing.T) (names []string) {
 			if p, isPointer := receiver.(*types.Pointer); isPointer {
 				receiver = p.Elem()
 			}
-			// A method that is promoted from a listed type, such as ForNodes, is listed there. Conn adds nothing to Heap.
+			// A method that is promoted from a listed type, such as ForCommands, is listed there. Conn adds nothing to Heap.
 			from, _ := types.Unalias(receiver).(*types.Named)
 			elsewhere := len(m.Index()) > 1 && (from != nil && named[from.Obj()] != "" || named[n.Obj()] == "client.Conn")
 			if m.Obj().Exported() && !elsewhere {

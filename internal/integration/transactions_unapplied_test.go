@@ -32,8 +32,8 @@ func startWithKey(t *testing.T) (ctx context.Context, h *client.Conn, commit fun
 		prepare.Txn, prepare.Value, prepare.Data = txn, uint64(home), put.Data
 		markerCheck := testcluster.Must[[]message.Item](t)(message.ParseItems(put.Data))[0]
 		decide.Txn, decide.Blocks, decide.Data = txn, []message.Block{{Company: put.Company}}, message.AppendItem(nil, &markerCheck)
-		check(t, testcluster.Must[*message.Message](t)(h.Forward(ctx, put.Company, prepare)).Err())
-		check(t, testcluster.Must[*message.Message](t)(h.Forward(ctx, home, decide)).Err())
+		check(t, testcluster.Must[*message.Message](t)(h.RPC.Forward(ctx, put.Company, prepare)).Err())
+		check(t, testcluster.Must[*message.Message](t)(h.RPC.Forward(ctx, home, decide)).Err())
 	}
 }
 
@@ -80,9 +80,9 @@ func TestAbandonedTransactionThatAllocates(t *testing.T) {
 		h := c.Dial(0)
 		reserve, prepare := message.New(message.RESERVE), message.New(message.PREPARE)
 		reserve.Txn, reserve.Size, reserve.Value = message.Txn{Client: message.ClientID{1}, Seq: 1}, 64, 1
-		block := message.Item{Kind: message.TakeBlock, Of: reserve.Txn, Size: 64, Address: ok(h.Forward(ctx, 1, reserve))(t).Address}
+		block := message.Item{Kind: message.TakeBlock, Of: reserve.Txn, Size: 64, Address: ok(h.RPC.Forward(ctx, 1, reserve))(t).Address}
 		prepare.Txn, prepare.Value, prepare.Data = message.Txn{Client: message.ClientID{1}, Seq: 2}, 2, message.AppendItem(nil, &block)
-		check(t, ok(h.Forward(ctx, 1, prepare))(t).Err())
+		check(t, ok(h.RPC.Forward(ctx, 1, prepare))(t).Err())
 		c.Wait("the release of the block", func() bool { return ok(h.Companies(ctx))(t)[1].Used == 0 })
 	})
 }

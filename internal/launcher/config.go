@@ -131,7 +131,7 @@ type Config struct {
 	Acks         string // "majority" or "all": how many owners must have a change before it is acknowledged
 }
 
-// Registry is the part of the directory's interface that the launcher uses. client.Heap implements it.
+// Registry is the part of the directory's interface that the launcher uses.
 type Registry interface {
 	Directory(ctx context.Context) (*message.Directory, error)
 	Admit(ctx context.Context, n message.Node) (message.NodeID, error) // idempotent for the same n.Key

@@ -32,7 +32,7 @@ const (
 	forever = 100 * 365 * 24 * time.Hour // the time limit of a monkey that has none
 )
 
-// Observer lets the monkey, and the check before a wipe, observe the cluster. client.Heap implements it.
+// Observer lets the monkey, and the check before a wipe, observe the cluster.
 type Observer interface {
 	Status(ctx context.Context) (health.Report, error)
 	Elections(ctx context.Context) ([]message.Tenure, error)

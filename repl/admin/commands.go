@@ -50,7 +50,7 @@ func clusterVerbs() []repl.Verb {
 
 // nodes is the command `nodes`.
 func nodes(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	nodes, err := heap(s).Nodes(c.Ctx)
+	nodes, err := s.Options.Heap.Nodes(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}

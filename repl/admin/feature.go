@@ -1,13 +1,8 @@
 package admin
 
 import (
-	"context"
 	"slices"
 
-	"dmalloc/client"
-	"dmalloc/internal/core/observe/raftlog"
-	"dmalloc/internal/lab/sysdump"
-	"dmalloc/message"
 	"dmalloc/repl"
 )
 
@@ -49,34 +44,3 @@ func Feature() repl.Feature {
 		},
 	}
 }
-
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	sysdump.Source
-	// CheckUpgrade returns an error if the cluster cannot be upgraded now.
-	CheckUpgrade(ctx context.Context) error
-	// Raise upgrades a cluster without a launcher to the latest data format, and returns that format.
-	Raise(ctx context.Context) (format int, err error)
-	SQL(ctx context.Context, query string) (message.Rows, error)
-	Log(ctx context.Context, company message.CompanyID, all bool, count int) ([]message.LogLine, error)
-	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
-	Stats(ctx context.Context) ([]message.NodeStats, error)
-	Picture(ctx context.Context) (client.Picture, error)
-	// WatchPicture calls show immediately and after every change, from one goroutine, until ctx ends.
-	WatchPicture(ctx context.Context, show func(client.Picture)) error
-	Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error
-	// LeadAll sets the master, and ClearMaster clears it.
-	LeadAll(ctx context.Context, node message.NodeID) (client.Mastery, error)
-	ClearMaster(ctx context.Context) error
-	SetReplicas(ctx context.Context, n int) error
-	// Failover calls down to stop a node, and waits until its companies have new leaders. It returns the error of down.
-	Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (client.Failover, error)
-	// Survey reports what survives of a company that has lost its majority.
-	Survey(ctx context.Context, company message.CompanyID) (client.Recovery, error)
-	// Recover starts a new generation from the survivors. Without yes, it fails with an error that says what may be lost.
-	Recover(ctx context.Context, company message.CompanyID, yes bool) (client.Recovery, error)
-	Mapds(ctx context.Context) map[message.NodeID]message.MapdReport
-}
-
-// heap returns the shell's cluster, with the methods that this package needs.
-func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }

@@ -71,7 +71,7 @@ func sql(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, c.Usage("missing QUERY for `sql`")
 	}
 
-	found, err := heap(s).SQL(wait.WithProgress(c.Ctx, c.Progress.Set), c.Tail)
+	found, err := s.Options.Heap.SQL(wait.WithProgress(c.Ctx, c.Progress.Set), c.Tail)
 	if err != nil && strings.Contains(err.Error(), "no such table") { // SQLite has no separate code for this
 		err = message.Errorf(message.CodeOf(err),
 			"%v; `sql` reads only the page table (see `h sql`); to read a key-value table, use `kv ls TABLE`", err)
@@ -141,7 +141,7 @@ func showLog(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 	}
 
-	lines, err := heap(s).Log(c.Ctx, company, all, count)
+	lines, err := s.Options.Heap.Log(c.Ctx, company, all, count)
 	if err != nil {
 		return repl.Result{}, err
 	}

@@ -48,7 +48,7 @@ func lead(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	if err := heap(s).Lead(c.Ctx, company, node); err != nil {
+	if err := s.Options.Heap.Lead(c.Ctx, company, node); err != nil {
 		return repl.Result{}, err
 	}
 	r := repl.Result{
@@ -73,7 +73,7 @@ func lead(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // leadAll is `lead all`, which sets or clears the master.
 func leadAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Args[1].Text == nobody {
-		if err := heap(s).ClearMaster(c.Ctx); err != nil {
+		if err := s.Options.Heap.ClearMaster(c.Ctx); err != nil {
 			return repl.Result{}, err
 		}
 		return repl.Result{
@@ -86,7 +86,7 @@ func leadAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	m, err := heap(s).LeadAll(c.Ctx, node)
+	m, err := s.Options.Heap.LeadAll(c.Ctx, node)
 	if err != nil {
 		return repl.Result{}, err
 	}

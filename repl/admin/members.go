@@ -124,7 +124,7 @@ func awaitHeldJoin(s *repl.Shell, c *repl.Call, id message.NodeID) {
 			return
 		}
 
-		v, err := heap(s).RaftLogs(ctx, company, raftlog.View{})
+		v, err := s.Options.Heap.RaftLogs(ctx, company, raftlog.View{})
 		if err != nil || joinAwaitsSteps(v, id) {
 			return
 		}

@@ -29,7 +29,7 @@ func memoryVerb() repl.Verb {
 
 // memory prints a row for each node that reports its memory use.
 func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	nodes, err := heap(s).Nodes(c.Ctx)
+	nodes, err := s.Options.Heap.Nodes(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -58,7 +58,7 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if spills {
 		r.Columns = append(r.Columns, "spill")
 	}
-	mapds := heap(s).Mapds(listing.Optional(c.Ctx)) // the paging daemons' reports, which the listing can do without
+	mapds := s.Options.Heap.Mapds(listing.Optional(c.Ctx)) // the paging daemons' reports, which the listing can do without
 	programs := slices.ContainsFunc(nodes, func(n client.Node) bool { return mapds[n.ID].Bytes() > 0 })
 	if programs {
 		r.Columns = append(r.Columns, "mapped")

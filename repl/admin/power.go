@@ -72,7 +72,7 @@ func failAllPower(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 func deadNodes(s *repl.Shell, c *repl.Call) (dead []message.NodeID) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	nodes, _ := heap(s).Nodes(ctx)
+	nodes, _ := s.Options.Heap.Nodes(ctx)
 	for _, n := range nodes {
 		if n.State == "dead" {
 			dead = append(dead, n.ID)

@@ -106,7 +106,7 @@ func nodeArguments(s *repl.Shell, c *repl.Call, state string) (ids []message.Nod
 
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	nodes, err := heap(s).Nodes(ctx)
+	nodes, err := s.Options.Heap.Nodes(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -312,11 +312,11 @@ func failover(
 	ctx context.Context, s *repl.Shell, ids []message.NodeID, down func(context.Context) error,
 ) (client.Failover, error) {
 	if len(ids) == 1 {
-		return heap(s).Failover(ctx, ids[0], down)
+		return s.Options.Heap.Failover(ctx, ids[0], down)
 	}
 
 	var others client.Failover
-	f, err := heap(s).Failover(ctx, ids[0], func(ctx context.Context) (err error) {
+	f, err := s.Options.Heap.Failover(ctx, ids[0], func(ctx context.Context) (err error) {
 		others, err = failover(ctx, s, ids[1:], down)
 		return err
 	})
@@ -394,7 +394,7 @@ func confirmWipe(s *repl.Shell, c *repl.Call, ids []message.NodeID) error {
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	nodes, _ := heap(s).Nodes(ctx) // after an error, the question lacks only the refusals
+	nodes, _ := s.Options.Heap.Nodes(ctx) // after an error, the question lacks only the refusals
 
 	var b strings.Builder
 	for _, n := range nodes {
@@ -574,5 +574,5 @@ func obstacle(r health.Report, starting func(health.Node) bool) (what, why strin
 func refreshNodes(s *repl.Shell, c *repl.Call) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	_, _ = heap(s).Nodes(ctx)
+	_, _ = s.Options.Heap.Nodes(ctx)
 }

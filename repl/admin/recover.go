@@ -47,7 +47,7 @@ func recoverCompany(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	c.Progress.Set("looking for surviving replicas of %s", subject)
 	if !yes && s.Ask != nil { // there is a user to ask; in a script without --yes, Recover refuses
 		ctx, cancel := c.RequestContext()
-		survey, err := heap(s).Survey(ctx, company)
+		survey, err := s.Options.Heap.Survey(ctx, company)
 		cancel()
 		if err == nil {
 			err = s.Confirm(c, survey.Loses())
@@ -59,7 +59,7 @@ func recoverCompany(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	defer showWork(s, c, "recovering "+subject)()
-	r, err := heap(s).Recover(c.Ctx, company, yes)
+	r, err := s.Options.Heap.Recover(c.Ctx, company, yes)
 	if err != nil {
 		return repl.Result{}, err
 	}

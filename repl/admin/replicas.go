@@ -43,7 +43,7 @@ func setReplicas(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 	}
 
-	if err := heap(s).SetReplicas(c.Ctx, n); err != nil {
+	if err := s.Options.Heap.SetReplicas(c.Ctx, n); err != nil {
 		return repl.Result{}, err
 	}
 	d, err := s.Heap.Directory(c.Ctx)

@@ -30,7 +30,7 @@ func uncoveredCompanies(s *repl.Shell, c *repl.Call) (missing []message.CompanyI
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	ctx = listing.Optional(ctx) // the result has no notes about these requests
-	known, err := heap(s).SQL(ctx, "select id, here from companies")
+	known, err := s.Options.Heap.SQL(ctx, "select id, here from companies")
 	if err != nil {
 		return nil, err
 	}

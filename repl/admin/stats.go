@@ -43,7 +43,7 @@ func stats(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if oneNode {
 		ctx = listing.Optional(ctx) // other nodes that are unreachable are then not reported as missing
 	}
-	nodes, err := heap(s).Stats(ctx)
+	nodes, err := s.Options.Heap.Stats(ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}

@@ -43,7 +43,7 @@ func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	var sum sysdump.Summary
 	err := s.SaveFile(name, userfile.Archive(), func(w io.Writer) (err error) {
-		sum, err = sysdump.Write(c.Ctx, heap(s), w, o)
+		sum, err = sysdump.Write(c.Ctx, s.Options.Heap, w, o)
 		return err
 	})
 	if err != nil {

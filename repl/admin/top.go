@@ -36,7 +36,7 @@ func topVerb() repl.Verb {
 // runTop shows the full-screen view until the user quits. Without a terminal it prints one frame.
 func runTop(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Flag("--once") || !s.Interactive() || s.Output != "table" {
-		p, err := heap(s).Picture(c.Ctx)
+		p, err := s.Options.Heap.Picture(c.Ctx)
 		if err != nil {
 			return repl.Result{}, err
 		}
@@ -60,7 +60,7 @@ func fullScreen(ctx context.Context, s *repl.Shell) error {
 	return top.Run(ctx, top.Options{
 		In:     in,
 		Out:    out,
-		Watch:  heap(s).WatchPicture,
+		Watch:  s.Options.Heap.WatchPicture,
 		Do:     s.RunCaptured,
 		Colour: s.Console.Colors(),
 		UTF8:   writesUTF8(),
@@ -168,7 +168,7 @@ func Top(ctx context.Context, o repl.Options, once bool) int {
 
 // printPicture prints the cluster's state once, in the shell's output format.
 func printPicture(ctx context.Context, s *repl.Shell) error {
-	p, err := heap(s).Picture(ctx)
+	p, err := s.Options.Heap.Picture(ctx)
 	if err != nil {
 		return err
 	}

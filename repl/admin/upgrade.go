@@ -42,7 +42,7 @@ func upgrade(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	// Check for a majority first. Without one, the launcher would keep waiting after this command has given up, and the user
 	// would get a timeout without a reason.
-	err = heap(s).CheckUpgrade(c.Ctx)
+	err = s.Options.Heap.CheckUpgrade(c.Ctx)
 	if message.CodeOf(err) == message.Unavailable || c.Ctx.Err() != nil {
 		return repl.Result{}, fmt.Errorf("the cluster was not upgraded: %w", cmp.Or(err, c.Ctx.Err()))
 	}
@@ -54,7 +54,7 @@ func upgrade(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		format, err = u.Upgrade(c.Ctx)
 	}
 	if message.CodeOf(err) == message.Unsupported {
-		format, err = heap(s).Raise(c.Ctx)
+		format, err = s.Options.Heap.Raise(c.Ctx)
 	}
 	if err != nil {
 		return repl.Result{}, err

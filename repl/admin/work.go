@@ -26,7 +26,7 @@ func showWork(s *repl.Shell, c *repl.Call, idle string) (stop func()) {
 		for wait.Sleep(ctx, workInterval) {
 			var nodes []client.Node
 			_ = repl.CatchPanic(func() (err error) { // after an error, there is nothing to show
-				nodes, err = heap(s).Nodes(ctx)
+				nodes, err = s.Options.Heap.Nodes(ctx)
 				return err
 			})
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -14,7 +15,7 @@ import (
 // This file has the tab completion. c.Prefix is the part of the word that has been typed. c.Cached fetches a list from the
 // cluster, and keeps it for a short time under the given key.
 
-func listNamespaceNames(ctx context.Context, h repl.Heap) ([]string, error) {
+func listNamespaceNames(ctx context.Context, h api.Heap) ([]string, error) {
 	d, err := h.Directory(ctx)
 	if err != nil {
 		return nil, err
@@ -41,7 +42,7 @@ func completeTarget(c repl.Completion) []string {
 // completeEntry offers the entry IDs of the command's document.
 func completeEntry(c repl.Completion) []string {
 	name := c.Command.Args[1].Text
-	return asWords(c.Cached("ENTRY "+name, func(ctx context.Context, h repl.Heap) ([]string, error) {
+	return asWords(c.Cached("ENTRY "+name, func(ctx context.Context, h api.Heap) ([]string, error) {
 		d, _, err := h.Document(ctx, name)
 		if err != nil {
 			return nil, err
@@ -52,7 +53,7 @@ func completeEntry(c repl.Completion) []string {
 
 // documentsFrom lists the documents of a namespace, starting at the name NAMESPACE/ID.
 func documentsFrom(c repl.Completion, name string) []string {
-	return c.Cached("DOCUMENT "+name, func(ctx context.Context, h repl.Heap) ([]string, error) {
+	return c.Cached("DOCUMENT "+name, func(ctx context.Context, h api.Heap) ([]string, error) {
 		ns, id, _ := strings.Cut(name, "/")
 		rows, _, err := h.Documents(ctx, ns, id, repl.MaxCompletions)
 		return format.Map(rows, func(r client.DocumentRow) string { return ns + "/" + r.ID }), err

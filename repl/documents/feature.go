@@ -1,10 +1,7 @@
 package documents
 
 import (
-	"context"
-
-	"dmalloc/client"
-	"dmalloc/message"
+	"dmalloc/internal/client/api"
 	"dmalloc/repl"
 )
 
@@ -46,23 +43,9 @@ func Feature() repl.Feature {
 	}
 }
 
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
-	DropNamespace(ctx context.Context, name string) error
-	Namespaces(ctx context.Context) ([]message.Table, error)
-	// Unsent counts the documents of a mirrored namespace whose edits the other side lacks.
-	Unsent(ctx context.Context, ns string) (documents int, err error)
-	PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error)
-	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error)
-	DropDocument(ctx context.Context, name string, ifVersion uint64) error
-	ListWatchers(ctx context.Context, name string) ([]client.DocumentWatchers, error)
-	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
-}
-
 // heap returns the shell's cluster, as seen from the open transaction if there is one.
-func heap(s *repl.Shell) Heap {
-	h := s.Options.Heap.(Heap)
+func heap(s *repl.Shell) api.Heap {
+	h := s.Options.Heap
 	if s.Tx != nil {
 		return inTransaction{h, s.Tx}
 	}
@@ -72,6 +55,6 @@ func heap(s *repl.Shell) Heap {
 // inTransaction is the heap between `begin` and `commit`. A method that it does not override (in transaction.go) bypasses the
 // transaction.
 type inTransaction struct {
-	Heap
+	api.Heap
 	tx *repl.OpenTx
 }

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"dmalloc/client"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -153,14 +152,11 @@ func listNamespaces(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // addInstances adds two columns if any namespace has a custom pager: the instance of the user's program that serves the
 // namespace, and the other instances, which stand by.
 func addInstances(ctx context.Context, s *repl.Shell, r *repl.Result, all []namespace) {
-	service, ok := s.Options.Heap.(interface {
-		PagerInstances(ctx context.Context) (map[string]client.PagerInstances, error)
-	})
-	if !ok || !slices.ContainsFunc(all, func(n namespace) bool { return n.Pager == message.PagerCustom }) {
+	if !slices.ContainsFunc(all, func(n namespace) bool { return n.Pager == message.PagerCustom }) {
 		return
 	}
 
-	instances, err := service.PagerInstances(ctx)
+	instances, err := s.Options.Heap.PagerInstances(ctx)
 	r.Columns = append(r.Columns, "served_by", "standbys")
 	for i := range all {
 		var active, standbys string

@@ -124,7 +124,7 @@ func connectDemo(s *repl.Shell, c *repl.Call) (*shellDemo, error) {
 		_, held := s.Held()
 		return held
 	}
-	d, err := demo.Start(ctx, client.(demo.Heap), isHeld)
+	d, err := demo.Start(ctx, client, isHeld)
 	if err != nil {
 		disconnect()
 		return nil, err

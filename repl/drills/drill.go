@@ -389,9 +389,11 @@ func drillCluster(s *repl.Shell, c *repl.Call) drill.Cluster {
 		return startProbe(ctx, s, n, a)
 	}
 	return drill.Cluster{
-		Faults:    drillFaults{s, c},
-		View:      s.Heap,
-		Dial:      drill.Dial(s.Options.Dialer),
+		Faults: drillFaults{s, c},
+		View:   s.Heap,
+		Dial: func(ctx context.Context, n message.NodeID) (drill.Heap, func(), error) {
+			return s.Options.Dialer(ctx, n)
+		},
 		Snapshots: drill.SnapshotStoreOf(heap(s)),
 		Programs:  &drill.Programs{Start: start, Unmap: heap(s).Unmap, Locks: heap(s)},
 		Verify:    func(ctx context.Context) error { return awaitEqualReplicas(ctx, s) },

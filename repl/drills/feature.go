@@ -4,9 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client"
-	"dmalloc/internal/lab/drill"
-	"dmalloc/internal/lab/lockdrill"
-	"dmalloc/message"
+	"dmalloc/internal/client/api"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
 )
@@ -30,20 +28,9 @@ func Feature() repl.Feature {
 	}
 }
 
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	lockdrill.Heap
-	drill.EvidenceStore
-	drill.SnapshotClient
-	// Ask sends a message to one node and returns its reply.
-	Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error)
-	// Verify compares the replicas of one company, or of all. A difference is a result, not an error.
-	Verify(ctx context.Context, company message.CompanyID, all bool) ([]client.Verified, error)
-}
-
 // heap returns the shell's cluster, as seen from the open transaction if there is one.
-func heap(s *repl.Shell) Heap {
-	h := s.Options.Heap.(Heap)
+func heap(s *repl.Shell) api.Heap {
+	h := s.Options.Heap
 	if s.Tx != nil {
 		return inTransaction{h, s.Tx}
 	}
@@ -52,7 +39,7 @@ func heap(s *repl.Shell) Heap {
 
 // inTransaction is the heap between `begin` and `commit`. A method that it does not override bypasses the transaction.
 type inTransaction struct {
-	Heap
+	api.Heap
 	tx *repl.OpenTx
 }
 

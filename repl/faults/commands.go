@@ -240,7 +240,7 @@ func confirmCorruption(s *repl.Shell, c *repl.Call, id message.NodeID) error {
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	if nodes, err := heap(s).Nodes(ctx); err == nil { // after an error, the node may be dead
+	if nodes, err := s.Options.Heap.Nodes(ctx); err == nil { // after an error, the node may be dead
 		i := slices.IndexFunc(nodes, func(n client.Node) bool { return n.ID == id })
 		if i < 0 {
 			return message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)

@@ -1,9 +1,6 @@
 package faults
 
 import (
-	"context"
-
-	"dmalloc/client"
 	"dmalloc/internal/core/faults"
 	"dmalloc/repl"
 )
@@ -34,10 +31,3 @@ func Feature() repl.Feature {
 		},
 	}
 }
-
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	Nodes(ctx context.Context) ([]client.Node, error)
-}
-
-func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }

@@ -1,13 +1,11 @@
 package features
 
 import (
-	"dmalloc/client"
 	"dmalloc/repl"
 	"dmalloc/repl/admin"
 	"dmalloc/repl/documents"
 	"dmalloc/repl/drills"
 	"dmalloc/repl/faults"
-	"dmalloc/repl/internal/keyed"
 	"dmalloc/repl/jobs"
 	"dmalloc/repl/leases"
 	"dmalloc/repl/lessons"
@@ -45,25 +43,3 @@ func init() {
 		receipts.Feature(),
 	)
 }
-
-// Heap is what all commands together need of a cluster. Options.Heap must implement it.
-type Heap interface {
-	repl.Heap
-	memory.Heap
-	snapshots.Heap
-	tables.Heap
-	documents.Heap
-	retry.Heap
-	leases.Heap
-	sharedmem.Heap
-	registers.Heap
-	jobs.Heap
-	admin.Heap
-	raft.Heap
-	lessons.Heap
-	drills.Heap
-	receipts.Heap
-	keyed.Heap
-}
-
-var _ Heap = (*client.Heap)(nil)

@@ -37,8 +37,6 @@ type Cluster interface {
 	Transact(ctx context.Context, t client.Transaction) (client.Committed, []client.TxResult, error)
 }
 
-var _ Cluster = (*client.Heap)(nil)
-
 // Kind says what an Op does. A group has only one kind.
 type Kind uint8
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -293,8 +294,8 @@ func listJobs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 }
 
 // inputNames lists registers and allocations for completion.
-func inputNames(ctx context.Context, h repl.Heap) ([]string, error) {
-	registers, err := h.(Heap).ListRegisters(ctx, h.Home(), 0, repl.MaxCompletions) // those on the shell's node
+func inputNames(ctx context.Context, h api.Heap) ([]string, error) {
+	registers, err := h.ListRegisters(ctx, h.Home(), 0, repl.MaxCompletions) // those on the shell's node
 	names := format.Map(registers, func(e client.RegisterEntry) string {
 		return message.JobAddress{Number: e.Address}.String()
 	})
@@ -303,13 +304,13 @@ func inputNames(ctx context.Context, h repl.Heap) ([]string, error) {
 }
 
 // moduleNames lists the modules for completion.
-func moduleNames(ctx context.Context, h repl.Heap) ([]string, error) {
-	all, err := h.(Heap).Jobs(ctx)
+func moduleNames(ctx context.Context, h api.Heap) ([]string, error) {
+	all, err := h.Jobs(ctx)
 	return format.Map(all, func(j message.Job) string { return j.Name }), err
 }
 
 // jobNames lists the built-in jobs and the modules for completion.
-func jobNames(ctx context.Context, h repl.Heap) ([]string, error) {
+func jobNames(ctx context.Context, h api.Heap) ([]string, error) {
 	modules, err := moduleNames(ctx, h)
 	names := format.Map(builtIns(), func(b builtIn) string { return b.name })
 	return append(names, modules...), err

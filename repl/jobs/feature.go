@@ -3,7 +3,7 @@ package jobs
 import (
 	"context"
 
-	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -28,20 +28,9 @@ func Feature() repl.Feature {
 	}
 }
 
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	// ListRegisters lists a node's registers in address order. If it returns fewer than limit, there are no more.
-	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
-	RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error)
-	AddJob(ctx context.Context, name string, module []byte) (message.Job, error)
-	DropJob(ctx context.Context, name string) error
-	// Jobs lists the modules, without the built-in jobs.
-	Jobs(ctx context.Context) ([]message.Job, error)
-}
-
 // heap returns the shell's cluster, as seen from the open transaction if there is one.
-func heap(s *repl.Shell) Heap {
-	h := s.Options.Heap.(Heap)
+func heap(s *repl.Shell) api.Heap {
+	h := s.Options.Heap
 	if s.Tx != nil {
 		return inTransaction{h, s.Tx}
 	}
@@ -50,7 +39,7 @@ func heap(s *repl.Shell) Heap {
 
 // inTransaction is the heap between `begin` and `commit`. A method that it does not override bypasses the transaction.
 type inTransaction struct {
-	Heap
+	api.Heap
 	tx *repl.OpenTx
 }
 

@@ -92,7 +92,7 @@ func lease(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 	}
 
-	l, err := heap(s).Lease(c.Ctx, a, mode, length)
+	l, err := s.Options.Heap.Lease(c.Ctx, a, mode, length)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -147,7 +147,7 @@ func release(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	l, err := heap(s).Release(c.Ctx, a)
+	l, err := s.Options.Heap.Release(c.Ctx, a)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -201,7 +201,7 @@ func syncBack(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 	}
 
-	n, err := heap(s).Sync(c.Ctx, a)
+	n, err := s.Options.Heap.Sync(c.Ctx, a)
 	if err != nil {
 		return repl.Result{}, err
 	}

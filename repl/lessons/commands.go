@@ -1,15 +1,12 @@
 package lessons
 
 import (
-	"context"
 	"fmt"
 	"strconv"
 	"strings"
 
-	"dmalloc/client"
 	"dmalloc/docs"
 	"dmalloc/internal/core/lesson"
-	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -47,15 +44,6 @@ func Feature() repl.Feature {
 		Values:   map[string]string{"LESSON": "the number of a lesson, as listed by `lesson`"},
 	}
 }
-
-// Heap is what this command needs of a cluster, in addition to repl.Heap.
-type Heap interface {
-	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
-	Transact(ctx context.Context, t client.Transaction) (client.Committed, []client.TxResult, error)
-}
-
-// heap returns the shell's cluster, with the methods that this package needs.
-func (p *player) heap() Heap { return p.s.Options.Heap.(Heap) }
 
 // progress is where the student of one shell is.
 type progress struct {

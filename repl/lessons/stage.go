@@ -201,7 +201,7 @@ func (p *player) runQuietly(commands []lesson.Command) error {
 func (p *player) view() (raftlog.View, error) {
 	ctx, cancel := p.c.RequestContext()
 	defer cancel()
-	return p.heap().RaftLogs(ctx, company, raftlog.View{})
+	return p.s.Options.Heap.RaftLogs(ctx, company, raftlog.View{})
 }
 
 // completeView is view, but asks again while a running node has not answered. A busy node would otherwise look like a change of

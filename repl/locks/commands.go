@@ -11,21 +11,12 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
 )
-
-// Locks is the optional part of a heap that these commands need. Without it, they fail with Unsupported.
-type Locks interface {
-	Lock(ctx context.Context, name string, o client.LockOptions) (*client.Lock, error)
-	ReleaseLock(ctx context.Context, name string, token uint64) error
-	// RequireLock makes the transaction of the context tx commit only if the lock still has that fencing token.
-	RequireLock(tx context.Context, name string, token uint64) error
-	GetLock(ctx context.Context, name string) (client.LockInfo, error)
-	Locks(ctx context.Context, from string, limit int) (all []client.LockInfo, next string, err error)
-}
 
 func lockVerbs() []repl.Verb {
 	return []repl.Verb{
@@ -82,14 +73,6 @@ func (l *heldLock) isLost() bool { return l.gone || l.Context().Err() != nil }
 // ownLocks are the locks of a shell, by name.
 type ownLocks map[string]*heldLock
 
-// lockService returns the locks of the shell's cluster, or an error if it has none.
-func lockService(s *repl.Shell) (Locks, error) {
-	if l, ok := s.Options.Heap.(Locks); ok {
-		return l, nil
-	}
-	return nil, message.Errorf(message.Unsupported, "this shell does not support locks")
-}
-
 // lockOptions converts the options of `lock`.
 func lockOptions(c *repl.Call) (o client.LockOptions, err error) {
 	holder, _ := c.Option("--holder")
@@ -134,12 +117,11 @@ func tokenOption(c *repl.Call) (uint64, error) {
 // lock is the command `lock`.
 func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[0].Text
-	service, unsupported := lockService(s)
 	o, err := lockOptions(c)
 	old := repl.StateOf[ownLocks](s)[name] // from an earlier `lock` of this name
 	switch {
-	case err != nil || unsupported != nil:
-		return repl.Result{}, cmp.Or(err, unsupported)
+	case err != nil:
+		return repl.Result{}, err
 	case s.Tx != nil:
 		return repl.Result{}, repl.NotInTransaction("acquire a lock")
 	case s.Watching: // the command runs under `watch`
@@ -162,7 +144,7 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	ctx, cancel := context.WithTimeout(c.Ctx, max(o.Wait, 0)+s.Timeout) // NoWait is negative
 	defer cancel()
-	l, err := service.Lock(ctx, name, o)
+	l, err := s.Options.Heap.Lock(ctx, name, o)
 	if message.CodeOf(err) == message.Taken && o.Wait == client.NoWait {
 		err = fmt.Errorf("%w; to wait for it, add --wait DURATION", err)
 	}
@@ -186,12 +168,11 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // unlock is the command `unlock`. It releases a lock of this shell, or another client's lock if it is given that lock's token.
 func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[0].Text
-	service, unsupported := lockService(s)
 	token, err := tokenOption(c)
 	own := repl.StateOf[ownLocks](s)[name]
 	switch {
-	case err != nil || unsupported != nil:
-		return repl.Result{}, cmp.Or(err, unsupported)
+	case err != nil:
+		return repl.Result{}, err
 	case s.Tx != nil:
 		return repl.Result{}, repl.NotInTransaction("release a lock")
 	}
@@ -205,13 +186,13 @@ func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		wasLost := own.isLost()
 		err = own.Unlock(c.Ctx)
 		if wasLost || err != nil { // a restore keeps the lock, under a new token
-			err = cmp.Or(stillHeld(c.Ctx, service, name, token), err)
+			err = cmp.Or(stillHeld(c.Ctx, s, name, token), err)
 		}
 	case token != 0:
-		err = service.ReleaseLock(c.Ctx, name, token)
+		err = s.Options.Heap.ReleaseLock(c.Ctx, name, token)
 	default: // find out who holds it, for the error
 		var held client.LockInfo
-		held, err = service.GetLock(c.Ctx, name)
+		held, err = s.Options.Heap.GetLock(c.Ctx, name)
 		if err == nil {
 			err = message.Errorf(message.Taken,
 				"lock %s is held by %s, not by this shell; to release it anyway, add --token %d",
@@ -223,8 +204,8 @@ func unlock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 }
 
 // stillHeld returns an error if a lock that this shell has lost is held with another token than its own.
-func stillHeld(ctx context.Context, service Locks, name string, own uint64) error {
-	held, err := service.GetLock(ctx, name)
+func stillHeld(ctx context.Context, s *repl.Shell, name string, own uint64) error {
+	held, err := s.Options.Heap.GetLock(ctx, name)
 	if err != nil || held.Token == own {
 		return nil
 	}
@@ -245,11 +226,6 @@ func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		LeftMS int64  `json:"ms_left"`
 	}
 
-	service, err := lockService(s)
-	if err != nil {
-		return repl.Result{}, err
-	}
-
 	all := []row{}
 	r := repl.Result{
 		Columns: []string{"name", "token", "holder", "ms_left"},
@@ -259,11 +235,12 @@ func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	from := "" // the name at which the next page begins
 	for {
 		ctx, cancel := c.RequestContext()
+		var err error
 		page := make([]client.LockInfo, 1) // `locks LOCK` has one page, with that lock
 		if len(c.Args) > 0 {
-			page[0], err = service.GetLock(ctx, c.Args[0].Text)
+			page[0], err = s.Options.Heap.GetLock(ctx, c.Args[0].Text)
 		} else {
-			page, from, err = service.Locks(ctx, from, 0) // a limit of 0 selects the largest page
+			page, from, err = s.Options.Heap.Locks(ctx, from, 0) // a limit of 0 selects the largest page
 		}
 		cancel()
 		if err != nil {
@@ -290,12 +267,8 @@ func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 }
 
 // lockNames lists names for completion. It omits those that would need quotes or escapes.
-func lockNames(ctx context.Context, h repl.Heap) ([]string, error) {
-	service, ok := h.(Locks)
-	if !ok {
-		return nil, nil
-	}
-	all, _, err := service.Locks(ctx, "", 0) // only the first page
+func lockNames(ctx context.Context, h api.Heap) ([]string, error) {
+	all, _, err := h.Locks(ctx, "", 0) // only the first page
 	simple := slices.DeleteFunc(all, func(l client.LockInfo) bool {
 		return repl.QuoteWord(l.Name) != l.Name || format.Escape(l.Name, false) != l.Name
 	})
@@ -318,10 +291,9 @@ func requireLocks(s *repl.Shell, c *repl.Call) (err error) {
 		}
 	}()
 
-	service, unsupported := lockService(s)
 	token, err := tokenOption(c)
 	tx, txErr := s.Tx.Transaction.Tx(c.Ctx) // the client's transaction, which is also a context
-	err = cmp.Or(err, unsupported, txErr)
+	err = cmp.Or(err, txErr)
 	if err != nil {
 		return err
 	}
@@ -331,14 +303,14 @@ func requireLocks(s *repl.Shell, c *repl.Call) (err error) {
 	case token != 0 && !named:
 		err = message.Errorf(message.InvalidArgument, "--token requires --lock")
 	case token != 0:
-		err = service.RequireLock(tx, name.Text, token)
+		err = s.Options.Heap.RequireLock(tx, name.Text, token)
 	case named && repl.StateOf[ownLocks](s)[name.Text] == nil:
 		err = message.Errorf(message.InvalidArgument,
 			"this shell does not hold lock %s, and no --token was given", message.Quote(name.Text))
 	}
 	for _, own := range slices.Sorted(maps.Keys(repl.StateOf[ownLocks](s))) {
 		if err == nil {
-			err = service.RequireLock(tx, own, repl.StateOf[ownLocks](s)[own].Token())
+			err = s.Options.Heap.RequireLock(tx, own, repl.StateOf[ownLocks](s)[own].Token())
 		}
 	}
 	return err

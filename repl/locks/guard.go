@@ -17,17 +17,13 @@ func confirmLocks(ctx context.Context, s *repl.Shell) (held []context.Context, e
 	if len(own) == 0 {
 		return nil, nil
 	}
-	service, err := lockService(s)
-	if err != nil {
-		return nil, err
-	}
 
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		l := own[name]
 		if !l.isLost() {
-			now, err := service.GetLock(ctx, name)
+			now, err := s.Options.Heap.GetLock(ctx, name)
 			if err != nil && message.CodeOf(err) != message.Missing {
 				return nil, fmt.Errorf("lock %s could not be confirmed: %w", message.Quote(name), err)
 			}

@@ -1,7 +1,6 @@
 package memory
 
 import (
-	"context"
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
@@ -182,11 +181,6 @@ func (x dumped) read(s *repl.Shell, c *repl.Call, do func([]byte) error) error {
 	return readParts(s, c, x.Address, x.Size, do)
 }
 
-// batchReader is a heap that can read many ranges at once. The views of transactions and snapshots cannot.
-type batchReader interface {
-	ReadBatch(ctx context.Context, reads []client.Range) error
-}
-
 // maxBatchedSize is the largest allocation that `d net` reads in a batch. It bounds the memory for one page of allocations.
 const maxBatchedSize = 16 << 10
 
@@ -198,7 +192,7 @@ func eachDumped(s *repl.Shell, c *repl.Call, do func(dumped) error) error {
 		batchErr error
 		next     int // index in reads
 	)
-	if h, ok := s.Heap.(batchReader); ok {
+	if s.Tx == nil && !s.FromSnapshot { // their views have no batches
 		f.onPage = func(page []message.Allocation) {
 			reads = nil
 			next = 0
@@ -207,7 +201,7 @@ func eachDumped(s *repl.Shell, c *repl.Call, do func(dumped) error) error {
 					reads = append(reads, client.Range{Address: x.Address, Data: make([]byte, x.Size)})
 				}
 			}
-			batchErr = h.ReadBatch(c.Ctx, reads)
+			batchErr = s.Options.Heap.ReadBatch(c.Ctx, reads)
 		}
 	}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -33,21 +34,9 @@ func Feature() repl.Feature {
 	}
 }
 
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	// MallocWith leaves nothing allocated if the name cannot be assigned.
-	MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)
-	// MakeBlock allocates memory with the name o.Name, unless an allocation already has that name. Then it returns that one.
-	MakeBlock(ctx context.Context, size uint64, o client.MallocOptions) (x message.Allocation, created bool, err error)
-	Name(ctx context.Context, name string, a message.Addr) error
-	Unname(ctx context.Context, name string) error
-	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
-	FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old uint64, err error)
-}
-
 // heap returns the shell's heap, wrapped in the open transaction if there is one.
-func heap(s *repl.Shell) Heap {
-	h := s.Options.Heap.(Heap)
+func heap(s *repl.Shell) api.Heap {
+	h := s.Options.Heap
 	if s.Tx != nil {
 		return inTransaction{h, s.Tx}
 	}
@@ -56,7 +45,7 @@ func heap(s *repl.Shell) Heap {
 
 // inTransaction is the heap between `begin` and `commit`. A method that it does not override bypasses the transaction.
 type inTransaction struct {
-	Heap
+	api.Heap
 	tx *repl.OpenTx
 }
 

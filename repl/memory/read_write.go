@@ -156,7 +156,7 @@ func fits(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, action strin
 	if err != nil {
 		return err
 	}
-	return client.Fits(x, action, a, size)
+	return x.Fits(action, a, size)
 }
 
 // lookup returns the allocation that contains a. It also replaces c.Ctx, so that the command's later requests fail if the heap is
@@ -382,7 +382,7 @@ func readFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error) 
 	if size == 0 {
 		size = x.Size - uint64(a-x.Address)
 	}
-	if err := client.Fits(x, "read", a, size); err != nil {
+	if err := x.Fits("read", a, size); err != nil {
 		return repl.Result{}, fmt.Errorf("%w; the file was not changed", err)
 	}
 

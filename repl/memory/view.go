@@ -1,7 +1,6 @@
 package memory
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"regexp"
@@ -11,20 +10,12 @@ import (
 
 	"dmalloc/block"
 	"dmalloc/client"
-	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
 )
-
-// detailedHeap is a heap that can tell what heapView shows.
-type detailedHeap interface {
-	StatusForListing(ctx context.Context) (health.Report, error)
-	DetailedTable(ctx context.Context, from message.Addr, limit int) ([]client.DetailedAllocation, error)
-}
-
-var _ detailedHeap = (*client.Heap)(nil)
 
 const (
 	holeState = "hole"
@@ -35,7 +26,7 @@ const (
 // companies. It keeps no rows, so its size does not depend on the heap's.
 type heapView struct {
 	shell  *repl.Shell
-	heap   detailedHeap
+	heap   api.Heap
 	filter filter
 	down   map[message.NodeID]string // the nodes that do not answer, and a word for why
 
@@ -48,10 +39,10 @@ type heapView struct {
 
 // newHeapView asks the nodes for their state. It returns nil for a script, and for the heap of a snapshot or a transaction.
 func newHeapView(s *repl.Shell, c *repl.Call, f filter) (*heapView, error) {
-	h, detailed := s.Options.Heap.(detailedHeap)
-	if !detailed || !s.ForPeople() || s.FromSnapshot || s.Tx != nil {
+	if !s.ForPeople() || s.FromSnapshot || s.Tx != nil {
 		return nil, nil
 	}
+	h := s.Options.Heap
 	report, err := h.StatusForListing(c.Ctx)
 	if err != nil {
 		return nil, err

@@ -1,11 +1,6 @@
 package raft
 
 import (
-	"context"
-
-	"dmalloc/election"
-	"dmalloc/internal/core/observe/raftlog"
-	"dmalloc/internal/core/stepping"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -102,19 +97,6 @@ func Feature() repl.Feature {
 		Close:      abandonWrites,
 	}
 }
-
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	ExplainElections(ctx context.Context) (election.Report, error)
-	// RaftLogs takes the last known state of unreachable replicas from before, which may be the zero View.
-	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
-	Named(ctx context.Context, name string) (message.Addr, error)
-	StepRaft(ctx context.Context, company message.CompanyID, a stepping.Action) ([]stepping.Step, error)
-	FindProposal(ctx context.Context, company message.CompanyID, leader message.NodeID, request uint32) (raftlog.Entry, error)
-}
-
-// heap returns the shell's cluster, with the methods that this package needs.
-func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }
 
 // name returns a node's short name, such as n2.
 func name(n message.NodeID) string { return "n" + n.String() }

@@ -25,7 +25,7 @@ const (
 
 // leaders is the command `leaders`.
 func leaders(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	report, err := heap(s).ExplainElections(c.Ctx)
+	report, err := s.Options.Heap.ExplainElections(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}

@@ -80,7 +80,7 @@ func addOtherSides(s *repl.Shell, c *repl.Call, v raftlog.View, election time.Du
 		}
 		ctx, cancel := c.RequestContext()
 		if h, disconnect, err := s.Options.Dialer(ctx, all[i].Node); err == nil {
-			side, _ := h.(Heap).RaftLogs(ctx, v.Company, raftlog.View{})
+			side, _ := h.RaftLogs(ctx, v.Company, raftlog.View{})
 			for _, r := range side.Replicas {
 				at := slices.IndexFunc(all, func(x raftlog.Replica) bool { return x.Node == r.Node })
 				if at >= 0 && r.Answered() {

@@ -86,7 +86,7 @@ func view(s *repl.Shell, c *repl.Call, id message.CompanyID) (raftlog.View, erro
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	last := repl.StateOf[lastViews](s)
-	v, err := heap(s).RaftLogs(ctx, id, last[id.String()])
+	v, err := s.Options.Heap.RaftLogs(ctx, id, last[id.String()])
 	if err == nil {
 		last[id.String()] = v
 	}
@@ -178,7 +178,7 @@ func step(s *repl.Shell, c *repl.Call, do string) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	steps, failure := heap(s).StepRaft(c.Ctx, id, a)
+	steps, failure := s.Options.Heap.StepRaft(c.Ctx, id, a)
 	if len(steps) == 0 { // otherwise show the steps that were taken before the failure
 		return repl.Result{}, failure
 	}

@@ -128,7 +128,7 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // refuseChanges returns a context in which a command cannot send a change that would wait for the held company. ctx must be
 // from holding.Impatient.
 func refuseChanges(ctx context.Context, s *repl.Shell) context.Context {
-	cluster := heap(s)
+	cluster := s.Options.Heap
 	timeout := s.Timeout
 	return admin.Steered(ctx, func(m *message.Message, only message.NodeID) (message.NodeID, error) {
 		id, held := s.Held()
@@ -167,7 +167,7 @@ func needsHeld(ctx context.Context, s *repl.Shell, m *message.Message, held mess
 		return false
 	}
 	if n.Address == 0 {
-		named, err := heap(s).Named(ctx, n.Name)
+		named, err := s.Options.Heap.Named(ctx, n.Name)
 		if err != nil {
 			return holding.IsRefusal(err)
 		}
@@ -216,7 +216,7 @@ func (w *pendingWrite) awaitProposal(ctx context.Context, s *repl.Shell) bool {
 		case p := <-w.requests:
 			// Look for the request in the leader's log, until the command makes a newer one.
 			for ctx.Err() == nil && len(w.requests) == 0 {
-				e, err := heap(s).FindProposal(ctx, w.company, p.leader, p.id)
+				e, err := s.Options.Heap.FindProposal(ctx, w.company, p.leader, p.id)
 				if e.Index != 0 {
 					w.entry = e
 					return true

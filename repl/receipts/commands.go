@@ -71,7 +71,7 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for i, id := range s.Receipts { // a large write has one receipt for each part
 		c.Progress.Set("%d of %d", i, len(s.Receipts))
 		ctx, cancel := c.RequestContext()
-		x, err := heap(s).Receipt(ctx, id)
+		x, err := s.Options.Heap.Receipt(ctx, id)
 		cancel()
 		if err != nil {
 			return repl.Result{}, err
@@ -100,7 +100,7 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // publicKeys is `keys [FILE]`.
 func publicKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	keys, err := heap(s).Keys(c.Ctx)
+	keys, err := s.Options.Heap.Keys(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -454,7 +455,7 @@ func checkNodes(s *repl.Shell, c *repl.Call, nodes []message.NodeID) error {
 }
 
 // registerNumbers lists registers for completion.
-func registerNumbers(ctx context.Context, h repl.Heap) ([]string, error) {
-	all, err := h.(Heap).ListRegisters(ctx, h.Home(), 0, repl.MaxCompletions)
+func registerNumbers(ctx context.Context, h api.Heap) ([]string, error) {
+	all, err := h.ListRegisters(ctx, h.Home(), 0, repl.MaxCompletions)
 	return format.Map(all, func(e client.RegisterEntry) string { return strconv.FormatUint(e.Address, 10) }), err
 }

@@ -3,7 +3,7 @@ package registers
 import (
 	"context"
 
-	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -25,31 +25,9 @@ func Feature() repl.Feature {
 	}
 }
 
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	// ReadRegister fails with NotWritten if the register was never written.
-	ReadRegister(ctx context.Context, address uint64) (client.Register, error)
-	// WriteRegister accepts up to message.MaxData bytes.
-	WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error)
-	// RegisterAt returns the copy on one node. It also fails with NotWritten if that node is not a replica.
-	RegisterAt(ctx context.Context, node message.NodeID, address uint64) (client.Register, error)
-	// ListRegisters lists a node's registers in address order. If it returns fewer than limit, there are no more.
-	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
-	RegisterPlace(ctx context.Context, address uint64) (client.RegisterPlace, error)
-	RegisterMembers(ctx context.Context) (message.Registers, error)
-	// SpreadRegisters moves the registers to exactly these nodes, and returns when the move is complete.
-	SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error
-	// Liars and the methods after it fail with Unsupported unless registers are signed.
-	Liars(ctx context.Context) ([]client.Liar, error)
-	Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error)
-	Writers(ctx context.Context) ([]message.Writer, error)
-	BanWriter(ctx context.Context, key message.PublicKey) error
-	AdmitWriter(ctx context.Context, key message.PublicKey) error
-}
-
 // heap returns the shell's cluster, as seen from the open transaction if there is one.
-func heap(s *repl.Shell) Heap {
-	h := s.Options.Heap.(Heap)
+func heap(s *repl.Shell) api.Heap {
+	h := s.Options.Heap
 	if s.Tx != nil {
 		return inTransaction{h, s.Tx}
 	}
@@ -58,7 +36,7 @@ func heap(s *repl.Shell) Heap {
 
 // inTransaction is the heap between `begin` and `commit`. A method that it does not override bypasses the transaction.
 type inTransaction struct {
-	Heap
+	api.Heap
 	tx *repl.OpenTx
 }
 

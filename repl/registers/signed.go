@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -198,7 +199,7 @@ func findWriter(all []message.Writer, word string) (key message.PublicKey, err e
 }
 
 // writerNames lists writers for completion.
-func writerNames(ctx context.Context, h repl.Heap) ([]string, error) {
-	all, err := h.(Heap).Writers(ctx)
+func writerNames(ctx context.Context, h api.Heap) ([]string, error) {
+	all, err := h.Writers(ctx)
 	return format.Map(all, func(w message.Writer) string { return writerName(w.Key) }), err
 }

@@ -43,7 +43,7 @@ func again(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return retry(c.Ctx, s)
 	}
 
-	x, err := heap(s).Again(c.Ctx)
+	x, err := s.Options.Heap.Again(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}

@@ -110,14 +110,14 @@ func mapMemory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		m.Address, err = s.ParseAddress(c, first)
 		if err == nil {
-			m, err = heap(s).MapAt(c.Ctx, m.Address)
+			m, err = s.Options.Heap.MapAt(c.Ctx, m.Address)
 		}
 	case isAccept(c.Args): // map accept ADDRESS
-		return withMemory(s, c, c.Args[1], heap(s).AcceptLoss, "%s continues with the surviving contents of its pages\n")
+		return withMemory(s, c, c.Args[1], s.Options.Heap.AcceptLoss, "%s continues with the surviving contents of its pages\n")
 	default: // map LABEL SIZE
 		m.Size, err = message.ParseSize(c.Args[1].Text)
 		if err == nil {
-			m, err = heap(s).Map(c.Ctx, first.Text, m.Size)
+			m, err = s.Options.Heap.Map(c.Ctx, first.Text, m.Size)
 		}
 	}
 	if err != nil {
@@ -137,7 +137,7 @@ func mapMemory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // unmap is the command `unmap`.
 func unmap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	return withMemory(s, c, c.Args[0], heap(s).Unmap, "unmapped %s; all its contents are in the replicated log\n")
+	return withMemory(s, c, c.Args[0], s.Options.Heap.Unmap, "unmapped %s; all its contents are in the replicated log\n")
 }
 
 // withMemory applies do to the address that w names. template is the text of the result, with %s for the address.
@@ -156,7 +156,7 @@ func withMemory(
 
 // listMaps is the command `maps`.
 func listMaps(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	all, err := heap(s).Maps(c.Ctx)
+	all, err := s.Options.Heap.Maps(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -235,7 +235,7 @@ func sharedPage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var p client.SharedPage
 	a, err := s.ParseAddress(c, c.Args[0])
 	if err == nil {
-		p, err = heap(s).Page(c.Ctx, a)
+		p, err = s.Options.Heap.Page(c.Ctx, a)
 	}
 	if err != nil {
 		return repl.Result{}, err
@@ -270,7 +270,7 @@ func sharedPage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // hot is the command `hot`. It lists the contended pages, and infers the likely cause from where they are written.
 func hot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	all, err := heap(s).Hot(c.Ctx)
+	all, err := s.Options.Heap.Hot(c.Ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}

@@ -142,7 +142,7 @@ func snapSets(_ *repl.Shell, c *repl.Command) repl.Reference {
 
 // findSnapshot resolves a SNAPSHOT argument.
 func findSnapshot(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, error) {
-	return lastsnapshot.Find(s, c, heap(s), w)
+	return lastsnapshot.Find(s, c, s.Options.Heap, w)
 }
 
 // shortID abbreviates a snapshot ID for display.
@@ -169,13 +169,13 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		note = strings.Join(words, " ")
 	}
 
-	x, err := heap(s).SnapWithout(c.Ctx, note, without...)
+	x, err := s.Options.Heap.SnapWithout(c.Ctx, note, without...)
 	if err != nil {
 		return repl.Result{}, err
 	}
 	lastsnapshot.Set(s, x.ID)
 
-	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, x.Snapshot, x.TableCount) // with tables and registers; may be nil
+	total := snapshots.TotalSize(c.Ctx, s.Options.Heap.KeptSnapshots, x.Snapshot, x.TableCount) // with tables and registers; may be nil
 	waited := roundUpToMS(x.WaitedUS)
 	r := repl.Result{
 		Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n",
@@ -257,7 +257,7 @@ func otherContents(x message.Snapshot, t message.TableCount) (all []string) {
 func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	all, err := heap(s).KeptSnapshots(ctx)
+	all, err := s.Options.Heap.KeptSnapshots(ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -380,7 +380,7 @@ func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r := repl.Result{}
 	for i, id := range gone {
 		ctx, cancel := c.RequestContext()
-		err := heap(s).DropSnapshot(ctx, id)
+		err := s.Options.Heap.DropSnapshot(ctx, id)
 		cancel()
 		if err != nil && i > 0 {
 			err = fmt.Errorf("only %s removed: %w", plural.Count(i, "snapshot"), err)
@@ -413,7 +413,7 @@ func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		all = append(all, x)
 	} else {
 		ctx, cancel := c.RequestContext()
-		kept, err := heap(s).KeptSnapshots(ctx)
+		kept, err := s.Options.Heap.KeptSnapshots(ctx)
 		cancel()
 		if err != nil {
 			return repl.Result{}, err
@@ -436,7 +436,7 @@ func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		})
 		k := checked{ID: x.ID}
 		var err error
-		k.SnapshotCheck, err = heap(s).CheckSnapshot(ctx, x.ID)
+		k.SnapshotCheck, err = s.Options.Heap.CheckSnapshot(ctx, x.ID)
 		if c.Ctx.Err() != nil {
 			return repl.Result{}, c.Ctx.Err()
 		}
@@ -484,7 +484,7 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	begin := s.Now()
 	c.Progress.Set("restoring snapshot %s", shortID(x.ID))
-	r, err := heap(s).Restore(c.Ctx, x.ID)
+	r, err := s.Options.Heap.Restore(c.Ctx, x.ID)
 	if err != nil {
 		if canRepeatRestoreOfLast(s, c, x.ID, err) {
 			s.KeepReference() // otherwise the failure would unset `last`
@@ -525,7 +525,7 @@ func canRepeatRestoreOfLast(s *repl.Shell, c *repl.Call, id string, failure erro
 
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	newest, err := heap(s).FindSnapshot(ctx, message.LastSnapshot)
+	newest, err := s.Options.Heap.FindSnapshot(ctx, message.LastSnapshot)
 	return err == nil && newest.ID == id && s.CheckSnapshotWord(c.Args[1]) == nil
 }
 
@@ -542,7 +542,7 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 	taken := time.UnixMilli(x.TakenMS)
 	action := "rolls back every change made to the heap"
 	// If the snapshot cannot be opened, the restore reports why.
-	if past, err := heap(s).Past(c.Ctx, x.ID); err == nil && past.Record.Registers != nil {
+	if past, err := s.Options.Heap.Past(c.Ctx, x.ID); err == nil && past.Record.Registers != nil {
 		action += " and the registers"
 	}
 	if x.Undoes != "" {
@@ -579,7 +579,7 @@ func confirmFile(s *repl.Shell, c *repl.Call, w repl.Word) (x message.Snapshot, 
 	if err := s.Confirm(c, warning); err != nil {
 		return x, err
 	}
-	f, err := heap(s).LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })
+	f, err := s.Options.Heap.LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })
 	return f.Snapshot, err
 }
 
@@ -625,7 +625,7 @@ func scheduleSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	if err := heap(s).Schedule(ctx, x); err != nil {
+	if err := s.Options.Heap.Schedule(ctx, x); err != nil {
 		return repl.Result{}, err
 	}
 	r := repl.Result{

@@ -24,7 +24,7 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	before, err := heap(s).Past(c.Ctx, from.ID)
+	before, err := s.Options.Heap.Past(c.Ctx, from.ID)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -41,7 +41,7 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if before.Record.Registers == nil { // the first snapshot was taken without them
 			without = append(without, snapshots.Registers)
 		}
-		now, err := heap(s).SnapWithout(c.Ctx, "taken to compare "+shortID(from.ID)+" with now", without...)
+		now, err := s.Options.Heap.SnapWithout(c.Ctx, "taken to compare "+shortID(from.ID)+" with now", without...)
 		if err != nil {
 			return repl.Result{}, err
 		}
@@ -49,7 +49,7 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		defer dropTemporary(s, c, to.ID)
 	}
 
-	after, err := heap(s).Past(c.Ctx, to.ID)
+	after, err := s.Options.Heap.Past(c.Ctx, to.ID)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -69,7 +69,7 @@ func diffSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 func dropTemporary(s *repl.Shell, c *repl.Call, id string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Ctx), s.Timeout)
 	defer cancel()
-	if err := heap(s).DropSnapshot(ctx, id); err != nil {
+	if err := s.Options.Heap.DropSnapshot(ctx, id); err != nil {
 		s.Console.Say(format.Yellow, "warning: the temporary snapshot "+shortID(id)+" could not be removed: "+err.Error())
 	}
 }

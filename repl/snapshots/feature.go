@@ -1,13 +1,6 @@
 package snapshots
 
-import (
-	"context"
-	"io"
-
-	"dmalloc/client"
-	"dmalloc/message"
-	"dmalloc/repl"
-)
+import "dmalloc/repl"
 
 // Feature describes the commands of this package to the shell.
 func Feature() repl.Feature {
@@ -36,25 +29,3 @@ func Feature() repl.Feature {
 		},
 	}
 }
-
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	// SnapWithout omits companies, such as those without a majority.
-	SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (client.CreatedSnapshot, error)
-	// KeptSnapshots lists the snapshots, in the order taken or loaded.
-	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
-	// FindSnapshot returns the snapshot whose ID starts with begin, which may also be "last".
-	FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error)
-	DropSnapshot(ctx context.Context, id string) error
-	// Past opens a snapshot, which can be read until ctx ends.
-	Past(ctx context.Context, id string) (*client.Past, error)
-	Restore(ctx context.Context, id string) (client.Restored, error)
-	Schedule(ctx context.Context, s message.Schedule) error
-	CheckSnapshot(ctx context.Context, id string) (client.SnapshotCheck, error)
-	// SaveSnapshot writes a snapshot file. If since is not empty, the file needs that snapshot as its base.
-	SaveSnapshot(ctx context.Context, w io.Writer, id, since string, progress func(string)) (client.SnapFile, error)
-	LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (client.SnapFile, error)
-}
-
-// heap returns the shell's cluster, with the methods that this package needs.
-func heap(s *repl.Shell) Heap { return s.Options.Heap.(Heap) }

@@ -34,7 +34,7 @@ func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	say := func(text string) { c.Progress.Set("%s written", text) }
 	var f client.SnapFile
 	err = s.SaveFile(name, userfile.Archive(), func(file io.Writer) (err error) {
-		f, err = heap(s).SaveSnapshot(c.Ctx, file, x.ID, since, say)
+		f, err = s.Options.Heap.SaveSnapshot(c.Ctx, file, x.ID, since, say)
 		return err
 	})
 	if err != nil {
@@ -69,14 +69,14 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	defer done()
 
-	before, _ := heap(s).KeptSnapshots(c.Ctx) // only the wording of the result depends on it
-	f, err := heap(s).LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })
+	before, _ := s.Options.Heap.KeptSnapshots(c.Ctx) // only the wording of the result depends on it
+	f, err := s.Options.Heap.LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })
 	if err != nil {
 		return repl.Result{}, err
 	}
 	lastsnapshot.Set(s, f.ID)
 
-	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, f.Snapshot, f.TableCount) // with tables and registers; may be nil
+	total := snapshots.TotalSize(c.Ctx, s.Options.Heap.KeptSnapshots, f.Snapshot, f.TableCount) // with tables and registers; may be nil
 	taken := time.UnixMilli(f.TakenMS).Format(time.DateTime)
 	r := repl.Result{
 		Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot, f.TableCount, total), taken),

@@ -153,7 +153,7 @@ func runInSnapshot(
 	if err != nil {
 		return repl.Result{}, err
 	}
-	past, err := heap(s).Past(c.Ctx, x.ID)
+	past, err := s.Options.Heap.Past(c.Ctx, x.ID)
 	if err != nil {
 		return repl.Result{}, err
 	}

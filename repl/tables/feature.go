@@ -1,13 +1,7 @@
 package tables
 
 import (
-	"context"
-	"io"
-	"iter"
-	"time"
-
-	"dmalloc/client"
-	"dmalloc/message"
+	"dmalloc/internal/client/api"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
 )
@@ -72,32 +66,9 @@ func Feature() repl.Feature {
 	}
 }
 
-// Heap is what these commands need of a cluster, in addition to repl.Heap.
-type Heap interface {
-	MakeTable(ctx context.Context, t message.Table) (message.Table, error)
-	DropTable(ctx context.Context, name string) error
-	Tables(ctx context.Context) ([]message.Table, error)
-	TablePutTTL(ctx context.Context, table, key string, value []byte, ifVersion uint64, ttl time.Duration) (client.TableRow, error)
-	TableLoadTTL(
-		ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration,
-	) (client.TableRow, error)
-	TableIncrement(ctx context.Context, table, key string, delta int64, ttl time.Duration) (client.TableCounter, error)
-	TableExpire(ctx context.Context, table, key string, ifVersion uint64, ttl time.Duration) error
-	TablePersist(ctx context.Context, table, key string, ifVersion uint64) error
-	TableRemove(ctx context.Context, table, key string, ifVersion uint64) error
-	TableLoad(ctx context.Context, table, key string, from io.Reader, ifVersion uint64) (client.TableRow, error)
-	// TablePlace returns the company that stores a key.
-	TablePlace(ctx context.Context, table, key string) (message.CompanyID, error)
-	// TableTidy deletes the chunks that failed uploads have left, and returns their number.
-	TableTidy(ctx context.Context, table string) (gone int, err error)
-	TableCount(ctx context.Context, table, prefix string) (uint64, error)
-	TableRemovePrefix(ctx context.Context, table, prefix string) (removed uint64, err error)
-	WatchTable(ctx context.Context, table string, o client.WatchOptions) iter.Seq2[client.TableEvent, error]
-}
-
 // heap returns the shell's cluster, as seen from the open transaction if there is one.
-func heap(s *repl.Shell) Heap {
-	h := s.Options.Heap.(Heap)
+func heap(s *repl.Shell) api.Heap {
+	h := s.Options.Heap
 	if s.Tx != nil {
 		return inTransaction{h, s.Tx}
 	}
@@ -107,6 +78,6 @@ func heap(s *repl.Shell) Heap {
 // inTransaction is the heap between `begin` and `commit`. A method that it does not override (in transaction.go) bypasses the
 // transaction.
 type inTransaction struct {
-	Heap
+	api.Heap
 	tx *repl.OpenTx
 }

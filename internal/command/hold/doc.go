@@ -2,7 +2,7 @@
 //
 // A held company advances only when a user delivers its Raft messages (package stepping). To a request, that looks like an outage
 // or a slow leader, and the usual advice for those would mislead. So a request that has waited for a moment asks a node whether
-// its company is held (client/hold.go). The client, the shell, HTTP and listings all take their words for that from [Explain].
+// its company is held (internal/client/rpc/hold.go). The client, the shell, HTTP and listings all take their words for that from [Explain].
 //
 //	HOLD1  A hold changes the text of an error, but never its code.
 //	HOLD2  A change that may have been applied waits until its deadline, because the user's steps may yet decide it.

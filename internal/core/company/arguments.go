@@ -161,9 +161,9 @@ func (f Config) checkTxnStep(m *message.Message) *Result {
 		if m.Size == 0 {
 			return wrong("0 bytes cannot be reserved for transaction %s; ask for at least 1", m.Txn)
 		}
-		if m.Value == 0 || m.Value > message.MaxCompany { // Value is the home company
+		if home := m.ReserveRequest().Home; home == 0 || home > message.MaxCompany {
 			return wrong("company %d cannot be the home of what company %s reserves for transaction %s; name one of 1 to %d",
-				m.Value, f.ID, m.Txn, message.MaxCompany)
+				home, f.ID, m.Txn, message.MaxCompany)
 		}
 		return checkAllocation(m)
 	case message.CONFIRM:
@@ -176,19 +176,19 @@ func (f Config) checkTxnStep(m *message.Message) *Result {
 	return nil
 }
 
-// checkCommit validates the blocks of a COMMIT: whole pages in all but the last, one block per company, and no overflow. m.Value is
-// the size of the home's own block, m.Blocks lists the parts in other companies, and m.Size is the size of the whole allocation.
+// checkCommit validates the blocks of a COMMIT: whole pages in all but the last, one block per company, and no overflow.
 // A block's Behind is the address at which its company has reserved it.
 func (f Config) checkCommit(m *message.Message) *Result {
+	q := m.CommitRequest()
 	if n := len(m.Blocks); n == 0 || n >= message.MaxBlocks {
 		return wrong("transaction %s names %d blocks besides the home's; 1 to %d are possible", m.Txn, n, message.MaxBlocks-1)
 	}
-	if m.Value == 0 || m.Value%message.PageSize != 0 || m.Value > message.WindowSize {
-		return wrong("transaction %s has a home block of %d bytes; it takes whole pages of %d", m.Txn, m.Value, message.PageSize)
+	if q.HomeSize == 0 || q.HomeSize%message.PageSize != 0 || q.HomeSize > message.WindowSize {
+		return wrong("transaction %s has a home block of %d bytes; it takes whole pages of %d", m.Txn, q.HomeSize, message.PageSize)
 	}
 
 	seen := map[message.CompanyID]bool{f.ID: true}
-	sum := m.Value
+	sum := q.HomeSize
 	for i, b := range m.Blocks {
 		if seen[b.Company] || b.Company == 0 || b.Company > message.MaxCompany {
 			return wrong("transaction %s has block %d in company %s; each block takes a company of its own, 1 to %d",
@@ -208,8 +208,8 @@ func (f Config) checkCommit(m *message.Message) *Result {
 		sum += b.Size
 	}
 
-	if sum != m.Size {
-		return wrong("transaction %s allocates %d bytes but its blocks hold %d", m.Txn, m.Size, sum)
+	if sum != q.Size {
+		return wrong("transaction %s allocates %d bytes but its blocks hold %d", m.Txn, q.Size, sum)
 	}
 	return checkAllocation(m)
 }

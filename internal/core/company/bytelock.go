@@ -54,9 +54,16 @@ func (c *Company) visitPageLocks(first, pages uint64, f func(pageLock) bool) {
 	}
 }
 
-// checkByteLocks refuses an access to n bytes at off that conflicts with a prepared transaction other than m's own. If change is
-// true, every lock on the bytes conflicts. Otherwise the request only reads them, and conflicts only with a pending change.
-func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool) (refused *Result) {
+// purpose is why a request needs some bytes.
+type purpose bool
+
+const (
+	forReading  purpose = false // conflicts only with a pending change
+	forChanging purpose = true  // conflicts with every lock
+)
+
+// checkByteLocks refuses an access to n bytes at off that conflicts with a prepared transaction other than m's own.
+func (c *Company) checkByteLocks(m *message.Message, off, n uint64, why purpose) (refused *Result) {
 	if c.pageLocks.Len() == 0 {
 		return nil
 	}
@@ -64,7 +71,7 @@ func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool)
 	first, pages := pagesOf(off, n)
 	c.visitPageLocks(first, pages, func(l pageLock) bool {
 		seen := l.page > first && c.pageLocks.Has(pageLock{l.page - 1, l.owner}) // check each transaction once, not per page
-		if l.owner.txn == m.Txn || seen || !l.owner.conflicts(off, n, change) {
+		if l.owner.txn == m.Txn || seen || !l.owner.conflicts(off, n, why) {
 			return true
 		}
 
@@ -132,11 +139,11 @@ func (p *preparedTxn) checkRanges() {
 	}
 }
 
-// conflicts reports whether p locks any of n bytes at off. A change conflicts with every lock, a read only with p's changes.
-func (p *preparedTxn) conflicts(off, n uint64, change bool) bool {
+// conflicts reports whether p locks any of n bytes at off.
+func (p *preparedTxn) conflicts(off, n uint64, why purpose) bool {
 	p.checkRanges()
 	return slices.ContainsFunc(p.ranges, func(s byteRange) bool {
 		overlaps := s.off < off+n && off < s.off+s.n
-		return overlaps && (change || s.changes)
+		return overlaps && (why == forChanging || s.changes)
 	})
 }

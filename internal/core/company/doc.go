@@ -69,11 +69,11 @@
 //
 //  1. redirect (placement.go) refuses keys that have moved to another company.
 //  2. applyTime (expiry.go) turns TTLs into deadlines, and removes the expired keys that the items refer to.
-//  3. admitUpdates (update.go) charges the entry's work budget (budget.go), and calls validateItems (change.go). That checks locks
+//  3. admitUpdates (update.go) charges the entry's work budget (budget.go), and calls validateItems (items.go). That checks locks
 //     and versions, with validateKeyItem (table.go) for each key.
 //  4. placeNow (table.go) finds an address for the value. Unless it can overwrite the old one, place (keyspace.go) checks the
 //     capacity and allocates.
-//  5. applyItems (change.go) calls setKey (table.go), which issues the next version. setKeyAs writes the value to Company.pages,
+//  5. applyItems (items.go) calls setKey (table.go), which issues the next version. setKeyAs writes the value to Company.pages,
 //     updates the index of keys, and reports a KeyChange in Applied. The Result returns the version to the client.
 //
 // A refusal is a Result too. Its text is stored for retries; internal/core/refusal says which texts must never change.

@@ -41,7 +41,7 @@ func (c *Company) checkWritable(m *message.Message, off, n uint64) *Result {
 
 // checkLocksAndLeases is checkWritable without the check of mappings.
 func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result {
-	if refused := c.checkByteLocks(m, off, n, true); refused != nil { // true: the request changes the bytes
+	if refused := c.checkByteLocks(m, off, n, forChanging); refused != nil {
 		return refused
 	}
 	if m.Token == 0 && c.leases.Len() == 0 {
@@ -160,7 +160,7 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 	want.First, want.Pages = pagesOf(off, size)
 
 	// The lease conflicts with every lock of a prepared transaction in its pages, even if it is only for reading: CHANGE2.
-	if refused := c.checkByteLocks(m, want.First*message.PageSize, want.Pages*message.PageSize, true); refused != nil {
+	if refused := c.checkByteLocks(m, want.First*message.PageSize, want.Pages*message.PageSize, forChanging); refused != nil {
 		return *refused
 	}
 	maxLoan := message.LentToRead // the strongest loan to a mapping that the lease tolerates

@@ -232,7 +232,7 @@ func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message
 	case m.Value == message.MapExpire:
 		return c.checkTerm(m) // a leader decides that a lease has expired, so it must still be the leader
 	case m.Value == message.MapJoin && !x.Attended(): // without members, a prepared transaction may be about to free it
-		return c.checkByteLocks(m, off, x.Size, false) // false: joining conflicts with locks as a read does
+		return c.checkByteLocks(m, off, x.Size, forReading)
 	case coherence.Discards(x, m.Value, s): // the heap of a job is closed without being saved, so its loans do not matter
 		return nil
 	case m.Value == message.MapClose && x.Attended():
@@ -244,7 +244,7 @@ func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message
 		write := s.Unit.Loan == message.LentToWrite
 		from := uint64(s.First) * unit
 		to := min(uint64(s.End)*unit, x.Size)
-		if refused := c.checkByteLocks(m, off+from, to-from, write); refused != nil {
+		if refused := c.checkByteLocks(m, off+from, to-from, purpose(write)); refused != nil {
 			return refused
 		}
 		first, pages := pagesOf(off+from, to-from)

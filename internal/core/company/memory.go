@@ -161,8 +161,7 @@ func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 	// A prepared transaction that allocates a reserved block may have committed at its home already. The address would then be in
 	// an allocation, so the client is told to wait for that transaction instead.
 	if r, ok := c.recordContaining(a); ok && r.state == message.Reserved {
-		const writes = false // ask as a reader, which conflicts only with a transaction that changes the byte
-		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, writes); refused != nil {
+		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, forReading); refused != nil {
 			return *refused
 		}
 	}

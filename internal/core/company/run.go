@@ -303,7 +303,7 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *Result {
 	// The argument true makes every lock on the block conflict.
 	for i := max(end, x.next); i < x.end && e.rules.locksKeepRunBlocks; i++ {
-		if refused := c.checkByteLocks(m, c.off(c.addr(x.blocks[i])), x.size, true); refused != nil {
+		if refused := c.checkByteLocks(m, c.off(c.addr(x.blocks[i])), x.size, forChanging); refused != nil {
 			return refused
 		}
 	}

@@ -22,39 +22,44 @@ func txnEnded(m *message.Message) Result {
 		m.Txn)
 }
 
-// reserve applies RESERVE, which reserves Size bytes for an allocation whose home is company Value. Its reply, like that
-// to COMMIT, is a message.AllocatedReply, whose Serial is in Value.
+// reserve applies RESERVE, which sets space aside for a part of an allocation.
 func (c *Company) reserve(e *entry, m *message.Message) Result {
+	q := m.ReserveRequest()
 	if c.ended.has(m.Txn) {
 		return txnEnded(m)
 	}
 	if t, ok := c.linkOf(m.Txn); ok { // a repeated request
 		r, _ := c.recordAt(t.at)
-		if r.isHome || r.size != m.Size || uint64(t.company) != m.Value {
+		if r.isHome || r.size != q.Size || uint64(t.company) != q.Home {
 			return *wrong("transaction %s has %d bytes of home %s at %s already; it cannot reserve %d of home %d, a company holds one extent of a transaction",
-				m.Txn, r.size, t.company, c.addr(t.at), m.Size, m.Value)
+				m.Txn, r.size, t.company, c.addr(t.at), q.Size, q.Home)
 		}
-		return Result{Address: c.addr(t.at), Size: r.size, Value: r.serial, Txn: m.Txn, Acks: r.acks}
+		return c.reserveResult(r, m.Txn)
 	}
 
-	if !c.fits(e, m.Size) {
-		return c.outOfMemory(e, m.Size)
+	if !c.fits(e, q.Size) {
+		return c.outOfMemory(e, q.Size)
 	}
-	a, ok := c.takeAddresses(m.Size)
+	a, ok := c.takeAddresses(q.Size)
 	if !ok {
-		return c.outOfMemory(e, m.Size)
+		return c.outOfMemory(e, q.Size)
 	}
 
 	at := c.at(a)
-	r := record{at: at, state: message.Reserved, acks: c.requestedAcks(m), size: m.Size, serial: c.issueSerial(e)}
-	c.insertRecord(r, &txnLink{txn: m.Txn, at: at, company: message.CompanyID(m.Value)})
-	c.logChange(e, m, a, m.Size)
-	return Result{Address: a, Size: m.Size, Value: r.serial, Txn: m.Txn, Acks: r.acks}
+	r := record{at: at, state: message.Reserved, acks: c.requestedAcks(m), size: q.Size, serial: c.issueSerial(e)}
+	c.insertRecord(r, &txnLink{txn: m.Txn, at: at, company: message.CompanyID(q.Home)})
+	c.logChange(e, m, a, q.Size)
+	return c.reserveResult(r, m.Txn)
 }
 
-// commit applies COMMIT, which creates the allocation at its home. It takes addresses for all m.Size bytes here, but charges only the
-// first block, whose size is m.Value. m.Blocks lists the parts that other companies have reserved.
+func (c *Company) reserveResult(r record, txn message.Txn) Result {
+	return WithView(Result{Address: c.addr(r.at), Txn: txn, Acks: r.acks}, message.AllocatedReply{Size: r.size, Serial: r.serial})
+}
+
+// commit applies COMMIT, which creates the allocation at its home. It takes addresses for all of it here, but charges only the first
+// block.
 func (c *Company) commit(e *entry, m *message.Message) Result {
+	q := m.CommitRequest()
 	if c.ended.has(m.Txn) && !plantedRevive { // plantedRevive is an injected bug
 		return txnEnded(m)
 	}
@@ -79,36 +84,37 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 			return *answer
 		}
 	}
-	if !c.fits(e, m.Value) {
-		return c.outOfMemory(e, m.Value)
+	if !c.fits(e, q.HomeSize) {
+		return c.outOfMemory(e, q.HomeSize)
 	}
-	a, ok := c.takeAddresses(m.Size)
+	a, ok := c.takeAddresses(q.Size)
 	if !ok {
-		return c.outOfMemory(e, m.Size)
+		return c.outOfMemory(e, q.Size)
 	}
 
 	// The blocks get consecutive addresses here. Behind is where each is stored in its own company.
 	blocks := make([]message.Block, 0, 1+len(m.Blocks))
-	blocks = append(blocks, message.Block{Address: a, Size: m.Value, Company: c.cfg.ID, Behind: a})
-	next := a + message.Addr(m.Value)
+	blocks = append(blocks, message.Block{Address: a, Size: q.HomeSize, Company: c.cfg.ID, Behind: a})
+	next := a + message.Addr(q.HomeSize)
 	for _, b := range m.Blocks {
 		blocks = append(blocks, message.Block{Address: next, Size: b.Size, Company: b.Company, Behind: b.Behind})
 		next += message.Addr(b.Size)
 	}
 
-	r := record{at: c.at(a), state: message.Allocated, isHome: true, acks: c.requestedAcks(m), size: m.Size, serial: c.issueSerial(e)}
+	r := record{at: c.at(a), state: message.Allocated, isHome: true, acks: c.requestedAcks(m), size: q.Size, serial: c.issueSerial(e)}
 	t := &txnLink{txn: m.Txn, at: r.at, company: c.cfg.ID, start: a, blocks: blocks}
 	if hasName(e, m) {
 		return c.prepareNamed(e, m, r, t) // inserts the record, but keeps it invisible until the directory grants the name
 	}
 	c.insertRecord(r, t)
-	c.logChange(e, m, a, m.Size)
+	c.logChange(e, m, a, q.Size)
 	return c.commitResult(r)
 }
 
 func (c *Company) commitResult(r record) Result {
 	t := c.linkAt(r.at)
-	return Result{Address: t.start, Size: r.size, Value: r.serial, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
+	x := Result{Address: t.start, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
+	return WithView(x, message.AllocatedReply{Size: r.size, Serial: r.serial})
 }
 
 // confirm applies CONFIRM, which turns a reservation into a part. m.Address is the start of the whole allocation, at its home.

@@ -278,7 +278,7 @@ func (c *Company) confirmNamed(e *entry, p pendingTag, r record) Result {
 	answer := c.allocated(r)
 	if r.isHome { // the allocation spans companies, so a COMMIT has made it
 		request.Op = message.COMMIT
-		request.Value = c.backed(r) // the number of bytes that this company stores itself
+		message.Set(&request, message.CommitRequest{Size: r.size, HomeSize: c.backed(r)})
 		answer = c.commitResult(r)
 	}
 	c.log(e, &request, answer.Address, r.size)

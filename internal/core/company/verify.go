@@ -177,7 +177,8 @@ func (c *Company) validPartLink(r record, t *txnLink) bool {
 // verifyHome checks that a valid COMMIT could have produced a home's blocks.
 func (c *Company) verifyHome(r record, t *txnLink) error {
 	a := c.addr(r.at)
-	m := message.Message{Op: message.COMMIT, Txn: t.txn, Size: r.size, Value: t.blocks[0].Size, Blocks: t.blocks[1:]}
+	m := message.Message{Op: message.COMMIT, Txn: t.txn, Blocks: t.blocks[1:]}
+	message.Set(&m, message.CommitRequest{Size: r.size, HomeSize: t.blocks[0].Size})
 	if invalid := c.cfg.checkArguments(&m); invalid != nil {
 		return defect("COMPANY4: invalid home block at %s: %s", a, invalid.Text)
 	}

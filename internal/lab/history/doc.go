@@ -1,5 +1,5 @@
 // Package history records the calls that clients make, and checks their results against a sequential specification.
-// The drill, the simulators and the tests all use it. It starts no cluster and makes no calls.
+// The drill and the tests use it. It starts no cluster and makes no calls.
 //
 //	client ──▶ Log.Begin, the call, Log.End ──▶ Recorder.History ──▶ Check ──▶ findings, each with a short counterexample
 //

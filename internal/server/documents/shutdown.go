@@ -122,7 +122,7 @@ func (s *Service) Shutdown(ctx context.Context) {
 				m := message.New(message.SCAN)
 				m.Company = r.ID
 				m.Data = message.AppendItem(nil, &item)
-				_, err = s.host.Heap().ForNodes.Ask(ctx, leader, m)
+				_, err = s.host.Heap().RPC.AskNode(ctx, leader, m)
 				finished := stopping && err == nil
 				if finished || time.Now().After(graceEnd) {
 					return
@@ -142,7 +142,7 @@ func (s *Service) Shutdown(ctx context.Context) {
 func (s *Service) peerShuttingDown(ctx context.Context, node message.NodeID) (bool, error) {
 	m := message.New(message.TEST)
 	message.Set(m, message.PingRequest{AskShutdown: true, Echo: s.cfg.Session})
-	a, err := s.host.Heap().ForNodes.Ask(ctx, node, m)
+	a, err := s.host.Heap().RPC.AskNode(ctx, node, m)
 	return err == nil && a.PingReply().ShuttingDown, err
 }
 

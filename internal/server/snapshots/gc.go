@@ -147,7 +147,7 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 	// The cached directory may be stale, and a snapshot that a newer one lists may have no other copy.
 	ctx, cancel := wait.Within(s.host.Context(), directoryTimeout)
 	defer cancel()
-	if d, err = s.host.Heap().Decided(ctx); err != nil { // a linearizable read
+	if d, err = s.host.Heap().RPC.Decided(ctx); err != nil { // a linearizable read
 		return err
 	}
 	for _, l := range labels {

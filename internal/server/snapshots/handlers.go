@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/snapshots/past"
@@ -157,7 +158,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 	i := slices.Index(parts, message.RegisterPart)
 	canFetchRegisters := i >= 0 && q.HasSource
 	if canFetchRegisters && s.storesRegisters() {
-		from := s.host.Heap().Pieces(ctx, []message.NodeID{q.Source})
+		from := snapshots.NewChunkReader(ctx, s.host.Heap().SnapshotClient, []message.NodeID{q.Source})
 		// A failure is not fatal: the reply then omits the registers, and reconcile tries again.
 		if err := image.Copy(d, from, names[i]); err != nil {
 			s.host.Log().Warn("fetching the registers of a snapshot failed", "snapshot", c.ID[:8], "error", err)

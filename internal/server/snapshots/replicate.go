@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"dmalloc/client"
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/snapshots/image"
@@ -145,5 +146,5 @@ func (s *Service) peerSource(ctx context.Context, d *message.Directory, id messa
 	if len(s.oldStores()) > 0 {
 		nodes = append(nodes, s.host.ID())
 	}
-	return s.host.Heap().Pieces(ctx, nodes)
+	return snapshots.NewChunkReader(ctx, s.host.Heap().SnapshotClient, nodes)
 }

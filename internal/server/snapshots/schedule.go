@@ -173,7 +173,7 @@ func (s *Service) runScheduledSnapshot(schedule message.Schedule, leads bool) {
 		err = fmt.Errorf("take snapshot: %w", err)
 	} else if leads {
 		s.verifyBeforeRetention(ctx)
-		err = s.host.Heap().TakeScheduledSnapshot(ctx, schedule)
+		err = snapshots.TakeScheduled(ctx, s.host.Heap().SnapshotClient, schedule)
 	}
 	s.cfg.RefreshDirectory() // so that the next tick sees the new snapshot
 
@@ -206,7 +206,7 @@ func (s *Service) verifyBeforeRetention(ctx context.Context) {
 	}
 
 	begin := time.Now()
-	if err := s.host.Heap().VerifySnapshots(ctx, newest); err != nil { // one bad disk must not stop the schedule
+	if err := snapshots.VerifyCopies(ctx, s.host.Heap().SnapshotClient, newest); err != nil { // one bad disk must not stop the schedule
 		s.host.Log().Warn("verifying the last scheduled snapshot failed", "error", err)
 	}
 
@@ -221,7 +221,7 @@ var errNoDirectory = message.Errorf(message.Unavailable, "the directory (company
 func (s *Service) decided(ctx context.Context) (*message.Directory, error) {
 	ctx, cancel := wait.Within(ctx, directoryTimeout)
 	defer cancel()
-	d, err := s.host.Heap().Decided(ctx)
+	d, err := s.host.Heap().RPC.Decided(ctx)
 	if c := message.CodeOf(err); c == message.Unavailable || c == message.Timeout {
 		err = errNoDirectory
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
@@ -123,7 +124,7 @@ func (s *Service) discardOldStores(ctx context.Context) error {
 	if safe, err := s.allSnapshotsHaveCopies(ctx); !safe {
 		return err
 	}
-	if err := s.host.Heap().VerifySnapshots(ctx, message.AllSnapshots); err != nil {
+	if err := snapshots.VerifyCopies(ctx, s.host.Heap().SnapshotClient, message.AllSnapshots); err != nil {
 		return err
 	}
 	if safe, err := s.allSnapshotsHaveCopies(ctx); !safe {
@@ -153,7 +154,7 @@ func (s *Service) discardOldStores(ctx context.Context) error {
 
 // allSnapshotsHaveCopies reports whether each part of each listed snapshot is in the current store of some node.
 func (s *Service) allSnapshotsHaveCopies(ctx context.Context) (bool, error) {
-	all, err := s.host.Heap().KeptElsewhere(ctx, message.NoNode)
+	all, err := snapshots.StatusExcept(ctx, s.host.Heap().SnapshotClient, message.NoNode)
 	return err == nil && !slices.ContainsFunc(all, func(k client.KeptSnapshot) bool { return k.Copies == 0 }), err
 }
 

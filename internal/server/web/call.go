@@ -212,37 +212,31 @@ func (c *Call) Config() *Config { return &c.s.cfg }
 // Stopping returns a context that ends when the server begins to shut down. Streams and long polls must end with it.
 func (c *Call) Stopping() context.Context { return c.s.streams.ctx }
 
-// HeapOf returns the heap as a feature's interface H, without an Idempotency-Key.
-func HeapOf[H any](c *Call) H { return c.s.cfg.Heap.(H) }
+// Heap returns the heap, without an Idempotency-Key.
+func (c *Call) Heap() Heap { return c.s.cfg.Heap }
 
-// ViewParam is the parameter of the routes that call ViewOf.
+// ViewParam is the parameter of the routes that call Call.View.
 var ViewParam = Param{
 	Name:  "view",
 	About: "cluster (the default) for the whole cluster, or node for only what this node can reach over its links to the others",
 }
 
-// ViewOf is HeapOf for a route that shows the cluster's state. With view=node, it returns the node's own client, which an
+// View is Heap for a route that shows the cluster's state. With view=node, it returns the node's own client, which an
 // injected partition affects, and own is true. Otherwise it prefers Config.Observer, which sees the whole cluster.
-func ViewOf[H any](c *Call) (h H, own bool, err error) {
+func (c *Call) View() (h Heap, own bool, err error) {
 	view := c.Query.Get(ViewParam.Name)
 	own = view == "node"
 	if !own && view != "" && view != "cluster" {
-		return h, false, message.Errorf(message.InvalidArgument, "unknown view %s; use view=cluster or view=node", message.Quote(view))
+		return nil, false, message.Errorf(message.InvalidArgument, "unknown view %s; use view=cluster or view=node", message.Quote(view))
 	}
 	if own || c.s.cfg.Observer == nil {
-		return HeapOf[H](c), own, nil
+		return c.Heap(), own, nil
 	}
-	return c.s.cfg.Observer.(H), false, nil
+	return c.s.cfg.Observer, false, nil
 }
 
 // Bind is Decoder.BindKey for a raw handler. It returns the heap that the request's changes must go to.
-func Bind[H any](c *Call, arguments ...any) (h H, err error) {
-	heap, err := c.keyedHeap(arguments...)
-	if err != nil {
-		return h, err
-	}
-	return heap.(H), nil
-}
+func (c *Call) Bind(arguments ...any) (Heap, error) { return c.keyedHeap(arguments...) }
 
 // Classify returns the status, code and message with which the server would report err.
 func (c *Call) Classify(err error) *StatusError { return c.s.classify(err) }

@@ -1,12 +1,5 @@
 package web
 
-import (
-	"context"
-
-	"dmalloc/client"
-	"dmalloc/message"
-)
-
 // Feature is what a package contributes to the server: its routes, and what the OpenAPI description (GET /openapi.json) needs to
 // describe them. That description has a named JSON schema for each type in a request or response. The names become type names in
 // generated clients, so they must not change. TestSchemasAreNamed says which ones a new route has to add.
@@ -22,26 +15,6 @@ type Feature struct {
 	NeverDropped []string                  // path prefixes that are exempt from the fault `drop replies`
 	Gauges       map[string]func() float64 // by metric name
 	Close        func()                    // stops the feature's goroutines and waits for them; it may be nil, and may be called twice
-}
-
-// Heap is what the server itself needs of the node's client. Each feature declares its own interface, which Config.Heap and the
-// results of Idempotent must implement too; features.Heap combines them. Errors carry a message.Code, which determines the status.
-// Every method returns soon after its context ends.
-type Heap interface {
-	// InDoubt returns the sequence number of the last allocation, add or compare-and-swap with an unknown outcome, or 0. If it
-	// changes during a failed request, the server warns the caller that a retry could apply the request twice.
-	InDoubt() uint64
-	Named(ctx context.Context, name string) (message.Addr, error) // NotAllocated if no allocation has the name
-	// Directory returns the cluster's metadata. The server takes the nodes' HTTP addresses from it.
-	Directory(ctx context.Context) (*message.Directory, error)
-	// Decided is Directory with a linearizable read.
-	Decided(ctx context.Context) (*message.Directory, error)
-	// Idempotent returns a view of the heap that sends its next request as the first request of the client id. The cluster applies that
-	// request only once, however often it is retried.
-	Idempotent(id message.ClientID, a client.Attempt) Heap
-	// Pin returns the result of lookUp. On a heap from Idempotent, the cluster stores the first result, and every retry gets that
-	// one. label tells the lookups of one request apart.
-	Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error)
 }
 
 // PathParam describes a placeholder in a path.

@@ -15,11 +15,11 @@ type Handler struct {
 type None struct{}
 
 // Handle makes a handler from two typed functions. decode validates the request. If it finds no error, run gets its result, a
-// context with the request's timeout, and the heap as the feature's interface H.
+// context with the request's timeout, and the heap.
 //
 // On a keyed route, that heap is bound to the Idempotency-Key and to the input as fmt.Sprint prints it, unless decode has called
 // BindKey. The output is sent with the route's status: a []byte as it is, None without a body, and anything else as JSON.
-func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, *Call, H, In) (Out, error)) Handler {
+func Handle[In, Out any](decode func(*Decoder) In, run func(context.Context, *Call, Heap, In) (Out, error)) Handler {
 	h := Handler{response: *new(Out)}
 	switch h.response.(type) {
 	case None, []byte:
@@ -48,7 +48,7 @@ func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, 
 
 		ctx, cancel := c.Context()
 		defer cancel()
-		out, err := run(ctx, c, d.backend.(H), in)
+		out, err := run(ctx, c, d.backend, in)
 		if err != nil {
 			return err
 		}
@@ -62,16 +62,16 @@ func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, 
 }
 
 // HandleSimple is Handle for a route that has nothing to decode. It does not read the body.
-func HandleSimple[H, Out any](run func(context.Context, *Call, H) (Out, error)) Handler {
+func HandleSimple[Out any](run func(context.Context, *Call, Heap) (Out, error)) Handler {
 	decodeNothing := func(*Decoder) None { return None{} }
-	return Handle(decodeNothing, func(ctx context.Context, c *Call, h H, _ None) (Out, error) {
+	return Handle(decodeNothing, func(ctx context.Context, c *Call, h Heap, _ None) (Out, error) {
 		return run(ctx, c, h)
 	})
 }
 
 // HandleAction is Handle for a route whose request and response have no body.
-func HandleAction[H any](run func(context.Context, *Call, H) error) Handler {
-	return Handle(NoBody, func(ctx context.Context, c *Call, h H, _ None) (None, error) {
+func HandleAction(run func(context.Context, *Call, Heap) error) Handler {
+	return Handle(NoBody, func(ctx context.Context, c *Call, h Heap, _ None) (None, error) {
 		return None{}, run(ctx, c, h)
 	})
 }

@@ -4,10 +4,11 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/VictoriaMetrics/metrics"
+
+	"dmalloc/internal/sys/syncmap"
 )
 
 // noRoute is the label of requests that match no route.
@@ -18,7 +19,7 @@ type stats struct {
 	set    *metrics.Set
 	panics *metrics.Counter
 	times  map[string]*metrics.PrometheusHistogram // by route
-	series sync.Map                                // *series by outcome, which saves formatting a name for each request
+	series syncmap.Map                             // *series by outcome, which saves formatting a name for each request
 }
 
 // outcome is a route and the status of its response; 0 if the response was truncated.

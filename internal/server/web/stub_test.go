@@ -46,10 +46,7 @@ func newStubHeap() *stubHeap {
 	d := &message.Directory{Settings: message.Settings{Version: message.LatestFormat, Nodes: 1, Replicas: 1}, Nodes: []message.Node{{}},
 		Companies: []message.Company{{Owners: []message.Owner{{}}}, {ID: 1, Owners: []message.Owner{{}}}},
 		Registers: message.Registers{Replicas: 1, Members: []message.Member{{}}}}
-	heap, err := client.New(client.Config{Carrier: refusing{}, Directory: d})
-	if err != nil {
-		panic(err)
-	}
+	heap := client.New(client.Config{Carrier: refusing{}, Directory: d})
 	return &stubHeap{Heap: heap, bytes: map[message.Addr][]byte{}, next: message.HeapBase + message.PageSize, registers: map[uint64]client.Register{},
 		modules: map[string][]byte{}, names: map[string]message.Addr{}, failures: map[string][]error{}}
 }
@@ -314,17 +311,3 @@ const (
 	maxViewers, maxChanges        = 64, 32
 	watchLinger                   = 5 * time.Second
 )
-
-type DocumentWatch = interface {
-	News() <-chan struct{}
-	Next() (client.DocumentEvent, bool)
-	Wake()
-	Close()
-}
-
-type TableWatch = interface {
-	News() <-chan struct{}
-	Next(ctx context.Context) (client.TableEvent, bool, error)
-	Position() string
-	Close()
-}

@@ -10,13 +10,13 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/server/observe/audit"
 	"dmalloc/internal/sys/spool"
+	"dmalloc/internal/sys/syncmap"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"
@@ -137,7 +137,7 @@ type Config struct {
 type Server struct {
 	cfg       Config
 	routes    []Route
-	names     sync.Map // has a key for each host name that requests may be for
+	names     syncmap.Map // has a key for each host name that requests may be for
 	tokens    atomic.Pointer[[]credential]
 	grants    auth.Guard   // ends the streams of a token when it is revoked
 	origins   []string     // Config.Origins, normalized

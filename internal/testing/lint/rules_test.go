@@ -27,7 +27,7 @@ var groups = []group{
 	{"core", []string{"block", "election", "dotgen", "docs", "internal/core"}, []string{"message"}},
 	{"tools", []string{"internal/sys", "internal/testing", "internal/preload"}, nil},
 	{"wire", []string{"certs", "internal/transport", "internal/preload/ctlsock"}, []string{"message", "core", "tools"}},
-	{"client", []string{"client", "internal/command"}, []string{"message", "core", "tools", "wire"}},
+	{"client", []string{"client", "internal/client", "internal/command"}, []string{"message", "core", "tools", "wire"}},
 	{"launcher", []string{"internal/launcher"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"server", []string{"internal/server"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"node", []string{"node"}, []string{"message", "core", "tools", "wire", "client", "server"}},
@@ -60,10 +60,10 @@ var heavy = []struct{ prefix, unit string }{
 	{"github.com/hashicorp/memberlist", "internal/server/cluster/member"},
 	{"github.com/tetratelabs/wazero", "internal/server/programs/job"},
 	{"github.com/anishathalye/porcupine", "internal/lab/history"},
-	{"github.com/spf13/cobra", "cmd/dmalloc"},
+	{"github.com/spf13/cobra", "cmd"},
 	{"software.sslmate.com/src/go-pkcs12", "certs"},
-	{"google.golang.org/grpc", "internal/lab/bench"},
-	{"google.golang.org/protobuf", "internal/lab/bench"},
+	{"google.golang.org/grpc", "cmd/dmalloc-bench"},
+	{"google.golang.org/protobuf", "cmd/dmalloc-bench"},
 }
 
 // impure are the imports, with all below them, that a pure package does without, and what it does instead.

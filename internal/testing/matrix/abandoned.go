@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/jobs"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -97,7 +98,7 @@ func (r *run) checkMarkers(ctx context.Context) error {
 	for c := message.CompanyID(1); int(c) < t.Reach(); c++ { // the companies that may have keys of the namespace
 		m := message.New(message.GET)
 		m.Data = slots.MarkerOf(t)
-		a, err := r.admin.Forward(ctx, c, m)
+		a, err := r.admin.RPC.Forward(ctx, c, m)
 		if err == nil {
 			err = a.Err()
 		}
@@ -135,7 +136,7 @@ func abandonUploadAndTransaction(r *run) {
 	r.checkSessions(sessions)
 	time.Sleep(collection - sessionCollection)
 	r.await("wait for the nodes to remove the module's pieces", func(ctx context.Context) error {
-		pieces, err := r.admin.UnlistedJobPieces(ctx, r.directory())
+		pieces, err := jobs.UnlistedPieces(ctx, r.admin.JobClient, r.directory())
 		if len(pieces) > 0 {
 			return fmt.Errorf("%d pieces belong to no module", len(pieces))
 		}

@@ -16,7 +16,7 @@ func widen(r *run) {
 		}
 		m := message.New(message.WIDEN)
 		m.Value = uint64(to)
-		a, err := r.Nodes[r.running()[0]].Heap().Forward(ctx, 0, m) // to the directory
+		a, err := r.Nodes[r.running()[0]].Heap().RPC.Forward(ctx, 0, m) // to the directory
 		if err != nil {
 			return err
 		}

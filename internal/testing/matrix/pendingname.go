@@ -43,7 +43,7 @@ func (r *run) killWithPendingName(company message.CompanyID, owner message.NodeI
 		m := message.New(message.MALLOC)
 		m.Size = 64
 		m.Data = []byte(pendingName)
-		_, _ = r.admin.Forward(ctx, company, m)
+		_, _ = r.admin.RPC.Forward(ctx, company, m)
 	}()
 	select {
 	case <-claimed:

@@ -131,19 +131,22 @@ func TestTestScriptSharesTheBuild(t *testing.T) {
 	check(t, run.Run())
 	built, err := os.ReadFile(filepath.Join(run.Dir, "build.flags"))
 	check(t, err)
+	in := func(module, args string) string {
+		return "go1.27.5 test -C " + module + " -vet=off -timeout=30m " + args + " []\n" // the brackets would show GOGC
+	}
 	for args, want := range map[string]string{
-		"":                    "./...",
-		"-short -run .":       "./... -short -run .",
-		"./repl -run X":       "./repl -run X",
-		"-tags long ./client": "-tags long ./client",
-		"-v dmalloc/node":     "-v dmalloc/node",
-		"repl":                "repl",
+		"":                    in(".", "./...") + in("cmd/dmalloc-bench", "./..."),
+		"-short -run .":       in(".", "./... -short -run .") + in("cmd/dmalloc-bench", "./... -short -run ."),
+		"./repl -run X":       in(".", "./repl -run X"),
+		"-tags long ./client": in(".", "-tags long ./client"),
+		"-v dmalloc/node":     in(".", "-v dmalloc/node"),
+		"repl":                in(".", "repl"),
 	} {
 		cmd := exec.CommandContext(t.Context(), filepath.Join(run.Dir, "test.sh"), strings.Fields(args)...)
 		cmd.Env = run.Env
 		out, err := cmd.Output()
 		check(t, err)
-		if want = "go1.27.5 test -vet=off -timeout=30m " + want + " []\n"; string(out) != want { // the brackets would show GOGC
+		if string(out) != want {
 			t.Errorf("./test.sh %s runs %q, want %q", args, out, want)
 		}
 		tested, err := os.ReadFile(filepath.Join(run.Dir, "test.flags"))

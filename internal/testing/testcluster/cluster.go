@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/server/cluster/resources"
@@ -313,7 +314,7 @@ func (c *Cluster) Join(key uint64) *node.Node {
 	var err error
 	poll(func() bool { // a real node also asks again
 		// Admit enters the new node into the directory, and returns its ID.
-		id, err = c.Heap().Admit(ctx, message.Node{Key: key, Address: l.Addr().String()})
+		id, err = membership.Admit(ctx, c.Heap().RPC, message.Node{Key: key, Address: l.Addr().String()})
 		return message.CodeOf(err) != message.Unavailable
 	})
 	c.check(err)

@@ -133,7 +133,7 @@ func (c *Cluster) Restart(id message.NodeID) *node.Node {
 
 // Wipe replaces the disk of a stopped node, and has a running one record that, as `revive --wipe` does. It may be repeated after an error.
 func (c *Cluster) Wipe(ctx context.Context, id message.NodeID) error {
-	if err := c.Heap().Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: c.wipes[id] + 1}); err != nil {
+	if err := c.Heap().RPC.Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: c.wipes[id] + 1}); err != nil {
 		return err
 	}
 	c.wipes[id]++

@@ -7,14 +7,15 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/api"
 	"dmalloc/repl"
-	"dmalloc/repl/features"
+	_ "dmalloc/repl/features" // registers the commands
 	"dmalloc/repl/internal/stub"
 )
 
 // Cluster is a stub.Cluster, or a type that embeds one.
 type Cluster interface {
-	features.Heap
+	api.Heap
 	client.Launcher
 }
 
@@ -24,6 +25,7 @@ func Run(t *testing.T, c Cluster, o repl.Options) (status int, out, err string) 
 	var stdout, stderr bytes.Buffer
 	o.Heap = c
 	o.Control = c
+	o.Ungrouped = true // the stub has no batches
 	o.Out = &stdout
 	o.Err = &stderr
 	if o.In == nil {

@@ -30,9 +30,8 @@ import (
 type Cluster struct {
 	*client.Heap
 	*control.Client
-	ApplyTogether struct{}            // hides the client's method of this name, so that the shell does not batch the lines of a script
-	Metadata      message.Directory   // what Directory returns
-	EntryIDs      map[string][]string // the IDs of the entries of each document
+	Metadata message.Directory   // what Directory returns
+	EntryIDs map[string][]string // the IDs of the entries of each document
 
 	Mu             sync.Mutex
 	Calls          []string                // the calls of the methods that only record their arguments
@@ -68,13 +67,9 @@ func New() *Cluster {
 		})
 	}
 
-	heap, err := client.New(client.Config{Carrier: refusing{f}, Directory: d.Clone()})
-	if err != nil {
-		panic(err)
-	}
 	launcher := control.New(control.Config{})
 	launcher.SetPipe(func(_ context.Context, m *message.Message) (*message.Message, error) { return f.refuse(m), nil })
-	f.Heap = heap
+	f.Heap = client.New(client.Config{Carrier: refusing{f}, Directory: d.Clone()})
 	f.Client = &launcher
 	return f
 }

@@ -12,5 +12,5 @@
 // A list may be stale, because another client freed the allocation and its addresses were reused. That is harmless: a request for
 // a part names the transaction that created it, and the company checks that.
 //
-// The package does no I/O and has no lock. Next: package client, which sends the requests; package sim simulates it.
+// The package does no I/O and has no lock. Next: package memory, which sends the requests.
 package span

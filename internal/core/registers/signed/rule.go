@@ -1,8 +1,6 @@
 package signed
 
 import (
-	"slices"
-
 	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
@@ -67,14 +65,6 @@ func Rules() (all []Rule) {
 		all = append(all, r)
 	}
 	return all
-}
-
-// ParseRule finds a rule by its name.
-func ParseRule(name string) (Rule, error) {
-	if i := slices.Index(ruleNames[:], name); i > 0 {
-		return Rule(i), nil
-	}
-	return 0, message.Errorf(message.InvalidArgument, "unknown signed register rule %s: expected one of %v", message.Quote(name), Rules())
 }
 
 // Stamp returns the Op of a tag that is permitted in the current epoch. That is the epoch itself (SIGNED8), unless a simulation

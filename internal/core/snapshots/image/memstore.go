@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// MemStore is an in-memory Sink and Source, for tests and the simulation.
+// MemStore is an in-memory Sink and Source, for tests.
 type MemStore struct {
 	pieces map[Name]Piece
 }

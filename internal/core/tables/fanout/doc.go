@@ -1,5 +1,5 @@
 // Package fanout is the state machine of a client's watches on keys. It distributes the changes that the companies' feeds report
-// to the watchers, and merges them with the pages in which each watcher reads the current state. Package client/internal/keywatch
+// to the watchers, and merges them with the pages in which each watcher reads the current state. Package internal/client/keywatch
 // does the I/O, and docs/design/watches.md explains the protocol.
 //
 //	feeds ─▶ Board.Heard ─▶ one queue per watcher, with one entry per key ─▶ Board.Next

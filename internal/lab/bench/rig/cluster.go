@@ -23,33 +23,11 @@ type Cluster interface {
 	Close()
 }
 
-// Shape is the configuration of a cluster. A zero field means the default.
-type Shape struct {
-	Nodes, Companies, Replicas int
-	RegisterReplicas           int
-	Signed                     bool   // use signed registers
-	Memory                     uint64 // as --memory
-	Runs                       int    // as --runs
-	Spill                      string // as --spill
-	Data                       string // data directory; empty for a temporary cluster
-}
-
-// Start starts a cluster and returns when every company has a leader.
-type Start func(ctx context.Context, s Shape) (Cluster, error)
-
 // Inside starts a one-node cluster in this process. It stores its files under dir, and end deletes them.
 type Inside func(ctx context.Context, dir string) (heap *client.Heap, end func(), err error)
 
-// addresses returns the message addresses of a cluster's nodes.
-func addresses(c Cluster) (all []string) {
-	for _, n := range c.Directory().Present() {
-		all = append(all, n.Address)
-	}
-	return all
-}
-
-// pause sleeps for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
+// Pause sleeps for d, or until ctx ends.
+func Pause(ctx context.Context, d time.Duration) error {
 	if wait.Sleep(ctx, d) {
 		return nil
 	}

@@ -78,7 +78,7 @@ func (s *Session) growth(ctx context.Context) error {
 	for _, phase := range phases {
 		took, err := s.underLoad(ctx, data, phase.name, clients, phase.do)
 		if err == nil { // baseline: the same load for the same time, with no change
-			_, err = s.underLoad(ctx, data, "nothing", clients, func() error { return pause(ctx, took) })
+			_, err = s.underLoad(ctx, data, "nothing", clients, func() error { return Pause(ctx, took) })
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", phase.name, err)
@@ -163,7 +163,7 @@ func (s *Session) addNodeIdle(ctx context.Context, nodes int, data []message.Add
 	if err != nil {
 		return err
 	}
-	if err := pause(ctx, samplePeriod); err != nil {
+	if err := Pause(ctx, samplePeriod); err != nil {
 		return err
 	}
 	before, err := s.counters(ctx)

@@ -246,3 +246,18 @@ func (s *Session) revoking(ctx context.Context) error {
 	}
 	return nil
 }
+
+// ReadLeased measures reads of size bytes from leased pages, through the client of a node in this process.
+func ReadLeased(ctx context.Context, heap *client.Heap, name string, size uint64, warmup, length time.Duration) (bench.Row, error) {
+	a, err := heap.Malloc(ctx, leasedBytes)
+	if err != nil {
+		return bench.Row{}, err
+	}
+	if _, err := heap.Lease(ctx, a.Address, "r", message.MaxLease*time.Millisecond); err != nil {
+		return bench.Row{}, err
+	}
+
+	return spinReads(ctx, name, runtime.NumCPU(), size, warmup, length, func(p []byte, at int) error {
+		return heap.ReadAt(ctx, p, a.Address+message.Addr(at))
+	})
+}

@@ -216,7 +216,7 @@ func (s *Session) allocations(ctx context.Context) error {
 		return err
 	}
 	replicas := len(d.Companies[1].Owners) // company 0 is the directory, which holds no allocations
-	perReplica := grown(before, after) / float64(s.Total) / float64(replicas)
+	perReplica := Grown(before, after) / float64(s.Total) / float64(replicas)
 	slowdown := late.P50 / early.P50
 	fmt.Fprintf(s.Err,
 		"resident memory of all nodes grew from %s to %s: %.0f bytes per allocation per replica, "+
@@ -279,3 +279,22 @@ func micros(us float64) string {
 	}
 	return fmt.Sprintf("%.0f", us)
 }
+
+func (s *Session) counters(ctx context.Context) (map[string]float64, error) {
+	nodes, err := s.heap.Stats(ctx)
+	return SumCounters(nodes), err
+}
+
+// SumCounters returns each counter summed over all nodes.
+func SumCounters(nodes []message.NodeStats) map[string]float64 {
+	sum := map[string]float64{}
+	for _, n := range nodes {
+		for _, c := range n.Counters {
+			sum[c.Name] += float64(c.Value)
+		}
+	}
+	return sum
+}
+
+// Grown returns the increase of a value, or 0 if it decreased.
+func Grown(from, to uint64) float64 { return float64(to - min(from, to)) }

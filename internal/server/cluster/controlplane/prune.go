@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client/control"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -72,12 +73,12 @@ func (s *Service) prune(nodes map[message.NodeID]string) (all bool) {
 			all = false
 			continue
 		}
-		if err := s.host.Heap().Dismiss(ctx, id); err != nil { // records in the directory that the node is leaving
+		if err := membership.Dismiss(ctx, s.host.Heap().RPC, id); err != nil { // records in the directory that the node is leaving
 			s.host.Log().Warn("failed to remove a replaced node", "node", id, "error", err)
 			return false
 		}
 		s.host.Log().Info("removing a replaced node", "node", id, "reason", why)
 	}
-	_, err = s.host.Heap().Decided(ctx) // so that the next tick sees the removals
+	_, err = s.host.Heap().RPC.Decided(ctx) // so that the next tick sees the removals
 	return all && err == nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client/admin"
 	"dmalloc/client/control"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
@@ -125,7 +126,7 @@ func (s *Service) execute(ctx context.Context, m *message.Message) (any, error) 
 		if _, err := s.decided(ctx, "upgrade the data format"); err != nil {
 			return nil, err
 		}
-		return s.host.Heap().Raise(ctx)
+		return membership.Raise(ctx, s.host.Heap().RPC)
 	// A FAULTS with the Size AllProcesses asks for the state of the nodes' processes, which only a launcher knows.
 	case m.Op == message.FAULT, m.Op == message.HEAL, m.Op == message.FAULTS && m.Size != message.AllProcesses:
 		return s.cfg.Faults(ctx, m)
@@ -137,7 +138,7 @@ func (s *Service) execute(ctx context.Context, m *message.Message) (any, error) 
 func (s *Service) decided(ctx context.Context, action string) (*message.Directory, error) {
 	ctx, cancel := wait.Within(ctx, majorityTimeout)
 	defer cancel()
-	d, err := s.host.Heap().Decided(ctx)
+	d, err := s.host.Heap().RPC.Decided(ctx)
 	if err != nil {
 		return nil, message.Errorf(message.Unavailable, "cannot %s: node %s cannot reach a majority of the directory's owners; nothing was changed; run `status` to see which nodes to restart", action, s.host.ID())
 	}
@@ -169,10 +170,10 @@ func (s *Service) remove(ctx context.Context, m *message.Message) (message.Remov
 	alive := func(n message.NodeID) bool { return !s.cfg.Down(n) }
 	needs, err := ring.CheckRemoval(d, id, alive, admin.Usage(companies))
 	if needs != nil { // the data fits only with new shares of the memory, so record what each company needs
-		err = s.host.Heap().Change(ctx, message.NEEDS, needs)
+		err = s.host.Heap().RPC.Change(ctx, message.NEEDS, needs)
 	}
 	if err != nil {
 		return message.Removal{}, err
 	}
-	return ring.Removal(d, id), s.host.Heap().Dismiss(ctx, id)
+	return ring.Removal(d, id), membership.Dismiss(ctx, s.host.Heap().RPC, id)
 }

@@ -262,7 +262,7 @@ func (s *Service) exchange(ctx context.Context, id message.NodeID) bool {
 func (s *Service) ask(ctx context.Context, id message.NodeID, m *message.Message) *message.Message {
 	ctx, cancel := wait.Within(ctx, exchangeTimeout)
 	defer cancel()
-	a, _ := s.host.Heap().Ask(ctx, id, m) // the next round asks again
+	a, _ := s.host.Heap().RPC.AskNode(ctx, id, m) // the next round asks again
 	return a
 }
 

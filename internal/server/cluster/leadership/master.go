@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
@@ -186,7 +187,7 @@ func (m *Master) ReadyToTakeOver(ctx context.Context, c *message.Company, leader
 		return false
 	}
 	// Any applied index proves that the leader's replies arrive.
-	return m.host.Heap().Applied(ctx, leader, c.ID, c.Owners[at].Replica) > 0
+	return membership.Applied(ctx, m.host.Heap().RPC, leader, c.ID, c.Owners[at].Replica) > 0
 }
 
 // isMaster reports whether this node is the master.

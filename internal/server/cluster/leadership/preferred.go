@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/election"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -36,7 +37,7 @@ func (t *Transfers) ToPreferred(r *owner.Replica) {
 		ctx, cancel := wait.Within(t.host.Context(), time.Second)
 		defer cancel()
 		applied := r.Status().Applied
-		if t.host.Heap().Applied(ctx, first.Node, r.ID, first.Replica) >= applied {
+		if membership.Applied(ctx, t.host.Heap().RPC, first.Node, r.ID, first.Replica) >= applied {
 			t.Start(r, first, election.Rebalance) // a failure is harmless, because the company still has a leader
 			delete(t.preferredPending, r.ID)
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -138,7 +139,7 @@ const maxLag = 1000
 func caughtUp(ctx context.Context, heap *client.Heap, c *message.Company, node message.NodeID) bool {
 	var own, highest uint64
 	for _, o := range c.Owners {
-		applied := heap.Applied(ctx, o.Node, c.ID, o.Replica)
+		applied := membership.Applied(ctx, heap.RPC, o.Node, c.ID, o.Replica)
 		if o.Node == node {
 			own = applied
 		} else {

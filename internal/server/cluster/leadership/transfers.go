@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/election"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
@@ -175,5 +176,5 @@ func (t *Transfers) CanTransferTo(
 	s ring.Step,
 	applied, configChangeID uint64,
 ) bool {
-	return readyToLead(t.host.Heap().Replica(ctx, s.Node, company, s.Replica), applied, configChangeID)
+	return readyToLead(membership.Replica(ctx, t.host.Heap().RPC, s.Node, company, s.Replica), applied, configChangeID)
 }

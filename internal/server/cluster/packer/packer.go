@@ -191,7 +191,7 @@ func (s *Service) widen(d *message.Directory) {
 	defer cancel()
 	m := message.New(message.WIDEN)
 	m.Value = uint64(d.Widened) + 1 // the next value, so that concurrent requests widen only once
-	if a, err := s.host.Heap().Forward(ctx, 0, m); err == nil && a.Status == message.Done {
+	if a, err := s.host.Heap().RPC.Forward(ctx, 0, m); err == nil && a.Status == message.Done {
 		s.host.Log().Info("one leader limits throughput; using more companies", "companies_per_owner_set", m.Value+1)
 	}
 }

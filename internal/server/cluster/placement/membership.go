@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/election"
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
@@ -64,7 +65,7 @@ func (s *Service) stepMembership(ctx context.Context, r *owner.Replica, d *messa
 		for _, o := range c.Owners {
 			if o.Replica == replica {
 				r.SendHeartbeat(o, d.Node(o.Node).Incarnation)
-				return r.CatchUpTarget() <= s.host.Heap().Applied(ctx, o.Node, r.ID, replica)
+				return r.CatchUpTarget() <= membership.Applied(ctx, s.host.Heap().RPC, o.Node, r.ID, replica)
 			}
 		}
 		return false
@@ -115,7 +116,7 @@ func (s *Service) recordMembership(ctx context.Context, r *owner.Replica, step r
 		move.Node = message.NoNode
 	}
 	// After a failure, the next round chooses the same step again.
-	if err := s.host.Heap().Change(ctx, message.REPLACE, move); err != nil {
+	if err := s.host.Heap().RPC.Change(ctx, message.REPLACE, move); err != nil {
 		return
 	}
 

@@ -5,6 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/snapshots"
+	"dmalloc/internal/client/membership"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
@@ -92,7 +95,7 @@ func (s *Service) nextChange(d *message.Directory) ring.Change {
 func (s *Service) commitPlanned(c ring.Change) error {
 	ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 	defer cancel()
-	return s.host.Heap().CommitPlanned(ctx, c)
+	return commitPlanned(ctx, s.host.Heap().RPC, c)
 }
 
 // stillNeeded reports whether a leaving node may have data that the others lack. Finding that out queries every node, so it
@@ -102,7 +105,7 @@ func (s *Service) stillNeeded(ctx context.Context, id message.NodeID) bool {
 	// verify their snapshots, and ask again. If that outlasts ctx, they continue, and a later round has the result.
 	needed := s.othersLack(ctx, id)
 	if !needed {
-		err := s.host.Heap().VerifySnapshots(ctx, message.AllSnapshots)
+		err := snapshots.VerifyCopies(ctx, s.host.Heap().SnapshotClient, message.AllSnapshots)
 		needed = err != nil || s.othersLack(ctx, id)
 	}
 	if needed {
@@ -155,4 +158,30 @@ func directoryOf(r *owner.Replica) (d *message.Directory, err error) {
 		}
 	})
 	return d, err
+}
+
+// commitPlanned commits a change to the directory that package ring has planned. c.Op determines which field of c is its
+// argument.
+func commitPlanned(ctx context.Context, cl *rpc.Client, c ring.Change) error {
+	switch c.Op {
+	case message.MOVE:
+		return cl.Change(ctx, c.Op, c.Move)
+	case message.NEEDS:
+		return cl.Change(ctx, c.Op, c.Needs)
+	case message.FOUND:
+		return cl.Change(ctx, c.Op, c.Company)
+	case message.REGCHANGE:
+		m := message.New(c.Op)
+		m.Data = message.JSON(c.Nodes)
+		message.Set(m, message.RegChangeRequest{Planned: true, Epoch: c.Epoch})
+		return cl.ChangeDirectory(ctx, m)
+	case message.REGLAYOUT:
+		m := message.New(c.Op)
+		m.Value = c.Epoch
+		m.Data = message.JSON(c.Layout)
+		return cl.ChangeDirectory(ctx, m)
+	case message.GONE:
+		return membership.Gone(ctx, cl, c.Node)
+	}
+	return nil // package ring plans no other operations
 }

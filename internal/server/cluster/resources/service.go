@@ -132,7 +132,7 @@ func (s *Service) updateNeeds() {
 	if !ok {
 		return
 	}
-	if err := s.host.Heap().Change(ctx, message.NEEDS, used); err == nil {
+	if err := s.host.Heap().RPC.Change(ctx, message.NEEDS, used); err == nil {
 		s.cfg.Refresh()
 	}
 }
@@ -174,7 +174,7 @@ func (s *Service) report(d *message.Directory, want message.Node) {
 		}
 	}
 
-	if s.host.Heap().Change(ctx, message.RESOURCES, want) != nil {
+	if s.host.Heap().RPC.Change(ctx, message.RESOURCES, want) != nil {
 		return
 	}
 	s.host.Log().Info("node resources changed", "memory_bytes", want.Memory, "disk_full", want.DiskFull)
@@ -213,7 +213,7 @@ func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory ui
 	maps.Copy(all, used)
 	needs, why := ring.Fit(d, next, all)
 	if needs != nil {
-		return s.host.Heap().Change(ctx, message.NEEDS, needs) == nil
+		return s.host.Heap().RPC.Change(ctx, message.NEEDS, needs) == nil
 	}
 	if why != "" {
 		s.cfg.Fail(message.Errorf(message.InvalidArgument, "cannot reduce the --memory of node %s to %s: %s; start it with --memory %s, and delete data or add nodes first",

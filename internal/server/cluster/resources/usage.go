@@ -63,7 +63,7 @@ func (s *Service) unconfirmed(ctx context.Context) map[message.CompanyID]bool {
 	failed := map[message.CompanyID]bool{}
 	for _, c := range s.host.Directory().Companies[1:] { // all but company 0, the directory
 		reads.Go(func() {
-			a, err := s.host.Heap().Forward(ctx, c.ID, message.New(message.LOOK))
+			a, err := s.host.Heap().RPC.Forward(ctx, c.ID, message.New(message.LOOK))
 			if err != nil || a.Err() != nil {
 				mu.Lock()
 				defer mu.Unlock()

@@ -30,7 +30,7 @@ func (s *Service) Allows(m *message.Message, reply service.Reply) bool {
 
 	// The cached directory may be from before the raise, so find out which refusal is true.
 	s.host.Slow(m, reply, formatCheckTimeout, func(ctx context.Context) (*message.Message, error) {
-		if d, err := s.host.Heap().Decided(ctx); err == nil {
+		if d, err := s.host.Heap().RPC.Decided(ctx); err == nil {
 			s.host.SetDirectory(d)
 		}
 

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/client/membership"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -88,7 +89,7 @@ func (s *Service) raiseIfSupported() {
 		}
 	}
 
-	if _, err := s.host.Heap().Raise(ctx); err != nil && s.host.Context().Err() == nil {
+	if _, err := membership.Raise(ctx, s.host.Heap().RPC); err != nil && s.host.Context().Err() == nil {
 		s.host.Log().Warn("failed to raise the data format; trying again", "error", err)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"dmalloc/client"
+	"dmalloc/client/names"
 	"dmalloc/message"
 )
 
@@ -20,20 +22,12 @@ import (
 //	Load      NameLoad, TagEnd                   adds a company's names again after a restore or a recovery
 //	Adopt     TagAdopt, NameAdopt or NamePurge   gives a tag to an entry from format 5
 
-// Cluster is what the steps need from a client. client.Heap implements it.
-type Cluster interface {
-	// Forward sends m to the leader of a company. It keeps the client ID and sequence number, if m has them.
-	Forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error)
-	// EndedNames returns those of the names in d whose tags have ended. With an error, the result may be incomplete.
-	EndedNames(ctx context.Context, d *message.Directory, names []message.Name) ([]message.Name, error)
-}
-
 // Complete asks the directory for the name of a pending tag, and confirms or rejects the tag accordingly. The caller has seen it
 // pending in the given generation of its company. adopting says that the tag is for an entry from format 5, which the directory
 // already has. If the directory's list of names has changed, Complete returns the directory's new epoch, and otherwise 0.
 func Complete(
 	ctx context.Context,
-	c Cluster,
+	c *client.Heap,
 	d *message.Directory,
 	n message.Name,
 	adopting bool,
@@ -59,7 +53,7 @@ func Complete(
 
 // Discard rejects a tag that was pending when its company was recovered. The recovery may have lost log entries that decided the
 // tag either way, or that freed its allocation. So the request that asked for the name is treated as lost too.
-func Discard(ctx context.Context, c Cluster, n message.Name, generation uint64) error {
+func Discard(ctx context.Context, c *client.Heap, n message.Name, generation uint64) error {
 	m := message.New(message.TAG)
 	m.Address = n.Address
 	m.Status = message.TooOld
@@ -71,14 +65,14 @@ func Discard(ctx context.Context, c Cluster, n message.Name, generation uint64) 
 // claim returns the directory's decision on a name. It first purges an entry that is in the way but has ended.
 func claim(
 	ctx context.Context,
-	c Cluster,
+	c *client.Heap,
 	d *message.Directory,
 	step uint64,
 	n message.Name,
 	generation uint64,
 ) (*message.Message, error) {
 	for {
-		a, err := c.Forward(ctx, 0, entryMessage(step, n, generation)) // company 0 is the directory
+		a, err := c.RPC.Forward(ctx, 0, entryMessage(step, n, generation)) // company 0 is the directory
 		if err != nil {
 			return nil, err
 		}
@@ -109,7 +103,7 @@ func claim(
 // number.
 func Set(
 	ctx context.Context,
-	c Cluster,
+	c *client.Heap,
 	d *message.Directory,
 	request *message.Message,
 	n message.Name,
@@ -121,10 +115,10 @@ func Set(
 
 // Remove serves a client's request to remove a name. The directory selects the entry, and the company then ends its tag. Both store
 // their answers under the client's ID and sequence number, so a retry cannot remove a later use of the same name.
-func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.Message, error) {
+func Remove(ctx context.Context, c *client.Heap, request *message.Message) (*message.Message, error) {
 	m := numberedAs(request, message.NAME, message.NameSelect)
 	m.Data = request.Data
-	selected, err := c.Forward(ctx, 0, m)
+	selected, err := c.RPC.Forward(ctx, 0, m)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +132,7 @@ func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.
 	m.Address = n.Address
 	m.Data = []byte(n.Name)
 	message.Set(m, message.NameStep{Step: message.TagEnd, Tag: n.Tag, Generation: generation})
-	a, err := c.Forward(ctx, homeOf(n), m)
+	a, err := c.RPC.Forward(ctx, homeOf(n), m)
 
 	// Purge the entry at once, so that cached directories do not list it any longer. After a failure, Sync purges it later.
 	if err == nil && a.Status == message.Done {
@@ -162,8 +156,8 @@ func numberedAs(request *message.Message, op message.Op, step uint64) *message.M
 }
 
 // Purge removes those of the entries whose tags have ended (NAMING2), and returns how many they were.
-func Purge(ctx context.Context, c Cluster, d *message.Directory, entries []message.Name) (int, error) {
-	ended, unknown := c.EndedNames(ctx, d, entries) // unknown is an error if some tags could not be checked
+func Purge(ctx context.Context, c *client.Heap, d *message.Directory, entries []message.Name) (int, error) {
+	ended, unknown := names.Ended(ctx, c.NameClient, d, entries) // unknown is an error if some tags could not be checked
 	for i, n := range ended {
 		purge := entryMessage(message.NamePurge, n, d.Company(homeOf(n)).Generation)
 		if err := send(ctx, c, 0, purge); err != nil {
@@ -174,7 +168,7 @@ func Purge(ctx context.Context, c Cluster, d *message.Directory, entries []messa
 }
 
 // Sync has the directory purge the ended tags in a company's report, and then has the company forget them.
-func Sync(ctx context.Context, c Cluster, report message.NameReport, generation uint64) error {
+func Sync(ctx context.Context, c *client.Heap, report message.NameReport, generation uint64) error {
 	if err := send(ctx, c, 0, reportMessage(message.NameSync, report, generation)); err != nil {
 		return err
 	}
@@ -187,8 +181,8 @@ func Sync(ctx context.Context, c Cluster, report message.NameReport, generation 
 
 // Load adds names of a restored or recovered company to the directory. If another allocation has one of those names by now, that
 // allocation keeps it, and Load ends the tag in this company.
-func Load(ctx context.Context, c Cluster, report message.NameReport, generation uint64) error {
-	a, err := c.Forward(ctx, 0, reportMessage(message.NameLoad, report, generation))
+func Load(ctx context.Context, c *client.Heap, report message.NameReport, generation uint64) error {
+	a, err := c.RPC.Forward(ctx, 0, reportMessage(message.NameLoad, report, generation))
 	if err != nil {
 		return err
 	}
@@ -211,7 +205,7 @@ func Load(ctx context.Context, c Cluster, report message.NameReport, generation 
 
 // Adopt ties an entry from format 5 to its allocation with a tag, or purges the entry if the allocation does not exist. The
 // company's leader must not free the allocation before Adopt has succeeded.
-func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name) error {
+func Adopt(ctx context.Context, c *client.Heap, d *message.Directory, n message.Name) error {
 	m := message.New(message.TAG)
 	m.Value = message.TagAdopt
 	a, err := issue(ctx, c, d, m, n)
@@ -242,7 +236,7 @@ func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name)
 // issue sends m, a TAG, to ask for a name. The answer is final: the company's leader has completed the tag.
 func issue(
 	ctx context.Context,
-	c Cluster,
+	c *client.Heap,
 	d *message.Directory,
 	m *message.Message,
 	n message.Name,
@@ -253,7 +247,7 @@ func issue(
 	if !ok || d.Company(home) == nil {
 		return m.Answer(message.NotAllocated, fmt.Sprintf("%s is not in the heap; run `t` to list the allocations", n.Address)), nil
 	}
-	return c.Forward(ctx, home, m)
+	return c.RPC.Forward(ctx, home, m)
 }
 
 // homeOf returns the company that stores the named allocation.
@@ -279,8 +273,8 @@ func reportMessage(step uint64, r message.NameReport, generation uint64) *messag
 }
 
 // send forwards m to a company's leader, and returns a refusal as an error.
-func send(ctx context.Context, c Cluster, company message.CompanyID, m *message.Message) error {
-	a, err := c.Forward(ctx, company, m)
+func send(ctx context.Context, c *client.Heap, company message.CompanyID, m *message.Message) error {
+	a, err := c.RPC.Forward(ctx, company, m)
 	if err != nil {
 		return err
 	}

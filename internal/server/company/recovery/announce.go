@@ -109,7 +109,7 @@ func (s *Service) Announce(r *owner.Replica) {
 			if x.Gone || x.ID == s.host.ID() || s.presumedDead(x.ID, since) {
 				informed[i] = true
 			} else if !informed[i] {
-				asking.Go(func() { informed[i] = s.host.Heap().Knows(ctx, x.ID, d) }) // whether it has d, or a newer directory
+				asking.Go(func() { informed[i] = s.host.Heap().RPC.Knows(ctx, x.ID, d) }) // whether it has d, or a newer directory
 			}
 		}
 		asking.Wait()

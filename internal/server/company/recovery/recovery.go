@@ -130,7 +130,7 @@ func (s *Service) RejectReusedGeneration(r *owner.Replica, m *message.Message, r
 		skip := message.New(message.RESTORE)
 		skip.Value = message.RestoreCancel
 		skip.Length = used + 1
-		if _, err := s.host.Heap().Forward(ctx, 0, skip); err != nil {
+		if _, err := s.host.Heap().RPC.Forward(ctx, 0, skip); err != nil {
 			return nil, err
 		}
 

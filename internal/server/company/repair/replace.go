@@ -81,7 +81,7 @@ func (s *Service) requestReplacement(ctx context.Context, r *owner.Replica) erro
 	} else if !directory.CanRenew(d) {
 		return errors.New("the cluster has not been upgraded yet")
 	}
-	if err := s.host.Heap().Change(ctx, message.MOVE, move); err != nil {
+	if err := s.host.Heap().RPC.Change(ctx, message.MOVE, move); err != nil {
 		return err
 	}
 	_, err = s.host.FreshDirectory(ctx) // so that leaving sees the move

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/documents"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/offline"
 	"dmalloc/internal/sys/wait"
@@ -25,7 +26,7 @@ import (
 //  4. It stores the document as the copy now shows it, and the new note.
 type keeper struct {
 	ctx     context.Context //nolint:containedctx // it lives as long as the mirror
-	heap    client.ForNodes
+	heap    *client.Heap
 	ns      string // the local namespace
 	company message.CompanyID
 }
@@ -79,7 +80,7 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 	defer cancel()
 	// Mirror runs the transaction. The function returns the new document, the new note, and whether some edits have yet to be
 	// sent.
-	err = k.heap.Mirror(ctx, name, func(d *client.Document, note []byte) (*client.Document, []byte, bool, error) {
+	update := func(d *client.Document, note []byte) (*client.Document, []byte, bool, error) {
 		id := name[strings.Index(name, "/")+1:]
 		x, storedHash, err := parseNote(id, note)
 		if err != nil {
@@ -93,7 +94,8 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 			return nil, nil, false, nil
 		}
 		return next, appendNote(next, after), after.Unsent() > 0, nil
-	})
+	}
+	err = k.heap.Atomically(ctx, func(tx *client.Tx) error { return documents.Mirror(tx, k.heap.Store, name, update) })
 	return after, err
 }
 
@@ -159,7 +161,7 @@ func localEdit(x *offline.Copy, d *client.Document, now int64) *offline.Step {
 func (k *keeper) Belong(cluster string) error {
 	ctx, cancel := wait.Within(k.ctx, txnTimeout)
 	defer cancel()
-	return k.heap.NoteMirror(ctx, k.ns, k.company, []byte(cluster))
+	return documents.NoteMirror(ctx, k.heap.Store, k.ns, k.company, []byte(cluster))
 }
 
 // Forget and Follow store nothing, because the namespace's definition determines what is mirrored.

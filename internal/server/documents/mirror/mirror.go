@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
+	"dmalloc/client/documents"
 	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/documents/offline"
 	"dmalloc/message"
@@ -80,7 +81,7 @@ func run(ctx context.Context, cfg *Config) error {
 		}
 		var names []string
 		for _, key := range keys {
-			if name := cfg.Heap.MirrorName(cfg.Table.Name, key); name != "" { // "" if the key names no document
+			if name := documents.MirrorName(cfg.Heap.Store, cfg.Table.Name, key); name != "" { // "" if the key names no document
 				names = append(names, name)
 			}
 		}
@@ -92,7 +93,7 @@ func run(ctx context.Context, cfg *Config) error {
 			}
 			names = slices.AppendSeq(names, maps.Keys(state.Documents))
 			if c == nil {
-				k := &keeper{ctx: ctx, heap: cfg.Heap.ForNodes, ns: cfg.Table.Name, company: cfg.Company}
+				k := &keeper{ctx: ctx, heap: cfg.Heap, ns: cfg.Table.Name, company: cfg.Company}
 				options := copy.Options{Event: func(e copy.Event) { logEvent(ctx, cfg, &e) }}
 				c = copy.OpenIn(ctx, k, state, up, options)
 				// On return: cancel seek, wait for it, and only then close the copy.
@@ -113,7 +114,7 @@ func run(ctx context.Context, cfg *Config) error {
 // without a note is included too, with an empty replication state.
 func loadState(ctx context.Context, cfg *Config) (state copy.Kept, err error) {
 	ns := cfg.Table.Name
-	notes, err := cfg.Heap.Mirrored(ctx, ns, cfg.Company)
+	notes, err := documents.Mirrored(ctx, cfg.Heap.Store, ns, cfg.Company)
 	if err != nil {
 		return state, err
 	}
@@ -240,7 +241,7 @@ func (u *upstream) Documents(
 ) (rows []client.DocumentRow, next string, err error) {
 	all, next, err := u.Upstream.Documents(ctx, strings.TrimSuffix(u.remote, "/"), from, limit)
 	for _, r := range all {
-		c, err := u.cfg.Heap.MirrorPlace(ctx, u.local+r.ID) // the company that stores the document locally
+		c, err := documents.MirrorPlace(ctx, u.cfg.Heap.Store, u.local+r.ID) // the company that stores the document locally
 		if err != nil {
 			return nil, "", err
 		}

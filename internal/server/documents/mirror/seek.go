@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client/copy"
+	"dmalloc/client/documents"
 )
 
 // maxSought limits the watched documents that exist on neither side. The oldest are dropped first.
@@ -23,7 +24,7 @@ func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
 				known[name] = true
 			}
 			for _, key := range keys {
-				if name := cfg.Heap.MirrorName(cfg.Table.Name, key); !known[name] {
+				if name := documents.MirrorName(cfg.Heap.Store, cfg.Table.Name, key); !known[name] {
 					known[name] = true
 					more = append(more, name)
 				}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"dmalloc/client/documents"
 	"dmalloc/internal/core/documents/paging"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
@@ -145,7 +146,7 @@ type nodeCluster struct{ service.Host }
 func (c nodeCluster) Table(name string) *message.Table { return c.Directory().Table(name) }
 
 func (c nodeCluster) RefreshTables(ctx context.Context) error {
-	_, err := c.Heap().Decided(ctx) // reads the current directory, which also updates the cached one
+	_, err := c.Heap().RPC.Decided(ctx) // reads the current directory, which also updates the cached one
 	return err
 }
 
@@ -162,5 +163,5 @@ func (c nodeCluster) Open(namespace, id string, key message.ClientID) (cachedDoc
 	if key != (message.ClientID{}) {
 		h = h.Idempotent(key)
 	}
-	return h.CachedDocument(c.Directory(), namespace, id)
+	return documents.OpenCached(h.Store, c.Directory(), namespace, id)
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"strings"
 
+	"dmalloc/client"
 	"dmalloc/client/documents"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/documents/paging"
@@ -123,7 +124,7 @@ func (n *namespace) write(q *paging.Request) (r paging.Reply, err error) {
 	// If the client wants receipts (signed proofs of its change), the context collects them from the swap.
 	ctx, receipts := n.ctx, new(proofs.Receipts)
 	if q.Receipt {
-		ctx, receipts = proofs.WithReceipts(ctx)
+		ctx, receipts = client.WithReceipts(ctx)
 	}
 
 	for range maxRounds {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client"
+	"dmalloc/internal/client/runs"
 	"dmalloc/internal/core/leases/prealloc"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
@@ -17,7 +17,7 @@ import (
 
 // Allocator serves small allocations from runs: batches of blocks that a company has preallocated for this node. A prealloc.Pool
 // makes the decisions, and Allocator adds the messages, the clock, the lock and the run file, which records the blocks in use for
-// the node's next process. It implements client.Runs and is safe for concurrent use.
+// the node's next process. It implements runs.Local and is safe for concurrent use.
 //
 // The life of a run, with the request that the node sends to the company at each stage:
 //
@@ -47,7 +47,7 @@ type Allocator struct {
 	settled  bool           // such a call has succeeded in all companies
 }
 
-var _ client.Runs = (*Allocator)(nil)
+var _ runs.Local = (*Allocator)(nil)
 
 const (
 	maxTells              = 64 // further requests get Busy
@@ -229,13 +229,13 @@ func (s *Allocator) newRequest(op message.Op) *message.Message {
 // forward sends m to the company's leader.
 func (s *Allocator) forward(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	m.Source = s.host.ID()
-	return s.host.Heap().Forward(ctx, c, m)
+	return s.host.Heap().RPC.Forward(ctx, c, m)
 }
 
 // requestRun asks a company for a run. It records the company first, so that a run whose response is lost is still
 // returned, by EndSession or by the next process.
 func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
-	c, ok := s.host.Heap().Roomiest(ask.Size * ask.Count) // chooses a company with space for the whole run
+	c, ok := s.host.Heap().Memory.Roomiest(ask.Size*ask.Count, nil) // chooses a company with space for the whole run
 	if ok {
 		ok = s.recordCompany(c)
 	}
@@ -254,10 +254,10 @@ func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
 			// A packed cluster fills its companies one after another. Update the client's estimate of this one's free space, so
 			// that the next run leaves headroom.
 			if r := s.host.Replica(c); r != nil && s.host.Directory().Settings.Packed {
-				s.host.Heap().SetFreeSpace(c, r.Status().Room)
+				s.host.Heap().Memory.SetFreeSpace(c, r.Status().Room)
 			}
 		case a.Status == message.OutOfMemory:
-			s.host.Heap().SetFreeSpace(c, a.AllocReply().Largest) // so that Roomiest does not choose it again
+			s.host.Heap().Memory.SetFreeSpace(c, a.AllocReply().Largest) // so that Roomiest does not choose it again
 			full = true
 		default:
 			full = true

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/client"
+	"dmalloc/internal/client/memory"
 	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/core/leases/cache"
@@ -110,13 +110,13 @@ func New(host service.Host, cfg Config) *Holder {
 	}
 }
 
-// Read copies cached bytes into p, and reports whether a valid lease covers them. It implements client.Local, so the
+// Read copies cached bytes into p, and reports whether a valid lease covers them. It implements memory.Local, so the
 // node's own clients read without sending a message.
 func (h *Holder) Read(a message.Addr, txn message.Txn, p []byte) bool {
 	return h.cache.Read(a, txn, p, h.clock.Now)
 }
 
-var _ client.Local = (*Holder)(nil)
+var _ memory.Local = (*Holder)(nil)
 
 // wakeUp wakes the background loop (run).
 func (h *Holder) wakeUp() {
@@ -210,7 +210,7 @@ func (h *Holder) runRequest(
 func (h *Holder) forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	m.Source = h.host.ID()
 	m.Target = message.NoNode
-	a, err := h.host.Heap().Forward(ctx, company, m)
+	a, err := h.host.Heap().RPC.Forward(ctx, company, m)
 	if err == nil && a.Status == message.Done {
 		h.observeIndex(company, a.Index)
 	}

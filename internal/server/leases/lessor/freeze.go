@@ -3,6 +3,7 @@ package lessor
 import (
 	"time"
 
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
@@ -127,7 +128,7 @@ func (s *Lessor) EndAbandonedFreeze(r *owner.Replica, lastAwaited func(token uin
 	s.host.Go(func() {
 		ctx, cancel := wait.Within(s.host.Context(), abortTimeout)
 		defer cancel()
-		if err := s.host.Heap().AbortRestore(ctx, r.ID, r.Generation, token); err != nil {
+		if err := snapshots.AbortRestore(ctx, s.host.Heap().SnapshotClient, r.ID, r.Generation, token); err != nil {
 			s.host.Log().Warn("cannot abort an abandoned restore", "company", r.ID, "error", err)
 		}
 	})

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
 // Host is the node that owns an observer. Its Carrier serves the requests to the node itself.
 type Host interface {
-	client.Carrier
+	rpc.Carrier
 	Slack() time.Duration // the extra time that a slow cluster adds to timeouts
 	ID() message.NodeID
 	Directory() *message.Directory
@@ -36,7 +37,7 @@ func New(host Host, launcher *client.Control, link transport.Config) (*Observer,
 	d := host.Directory()
 	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64) // the node has validated it
 	t.RequireCluster(cluster)
-	h, err := client.New(client.Config{
+	h := client.New(client.Config{
 		Carrier:   &carrier{host: host, link: t},
 		Home:      host.ID(),
 		Directory: d,
@@ -44,10 +45,6 @@ func New(host Host, launcher *client.Control, link transport.Config) (*Observer,
 		Faults:    launcher.Faults,
 		Chronicle: launcher.Chronicle,
 	})
-	if err != nil {
-		_ = t.Close()
-		return nil, err
-	}
 	return &Observer{h, t}, nil
 }
 
@@ -55,7 +52,7 @@ func New(host Host, launcher *client.Control, link transport.Config) (*Observer,
 func (o *Observer) Close() error { return o.link.Close() }
 
 // carrier delivers the observer's requests: to the node itself through host, and to all other nodes over the client connections
-// of link. It implements client.Carrier.
+// of link. It implements rpc.Carrier.
 type carrier struct {
 	host Host
 	link *transport.Transport

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/mapped"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -90,7 +91,7 @@ func (g *programConn) newArena(
 	err = reclaiming(ctx, h, func() (err error) {
 		file.Request = rand.Uint64()                              // an idempotency key, which must be new for each attempt
 		inCompany := &message.Mapping{Address: c.Base + pageSize} // any address in the company, to route the request there
-		x, err = h.MapStep(ctx, inCompany, message.MapCreate, message.MapStep{Member: g.w.self, File: &file})
+		x, err = mapped.MapStep(ctx, h.MapClient, inCompany, message.MapCreate, message.MapStep{Member: g.w.self, File: &file})
 		return err
 	})
 	if err != nil {
@@ -100,7 +101,7 @@ func (g *programConn) newArena(
 	// Unlink the arena even if it could not be opened, so that it is freed once no program uses it.
 	const noFlags = 0
 	a, _, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token}, noFlags)
-	_, unlinkErr := h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: message.ArenaPrefix + g.String()})
+	_, unlinkErr := mapped.MapStep(ctx, h.MapClient, x, message.MapUnlink, message.MapStep{By: message.ArenaPrefix + g.String()})
 	if err == nil {
 		err = unlinkErr
 	}

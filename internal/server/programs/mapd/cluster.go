@@ -34,7 +34,7 @@ func newCluster(w *worker) (*cluster, error) {
 	return &cluster{Transport: t, w: w}, err
 }
 
-// SetDirectory implements client.Carrier.
+// SetDirectory implements rpc.Carrier.
 func (c *cluster) SetDirectory(d *message.Directory) {
 	c.dir.Store(d)
 	c.updatePeers()
@@ -100,8 +100,8 @@ func (c *cluster) bootstrapFrom(ctx context.Context, n message.NodeID) bool {
 		return false
 	}
 
-	h, err := client.New(client.Config{Carrier: c, Home: c.w.self.Node, Directory: &d})
-	return err == nil && c.heap.CompareAndSwap(nil, h)
+	h := client.New(client.Config{Carrier: c, Home: c.w.self.Node, Directory: &d})
+	return c.heap.CompareAndSwap(nil, h)
 }
 
 // callLeader sends m to the leader of the company that stores m's address, and returns the reply.
@@ -110,5 +110,5 @@ func (c *cluster) callLeader(ctx context.Context, m *message.Message) (*message.
 	if err != nil {
 		return nil, err
 	}
-	return h.AtAddress(ctx, m)
+	return h.RPC.AtAddress(ctx, m)
 }

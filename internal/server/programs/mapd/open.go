@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/mapped"
+	"dmalloc/client/names"
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/wait"
@@ -78,7 +80,7 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 		// If the heap is full, reclaiming waits for unlinked memories to be freed, and tries again.
 		err = reclaiming(ctx, h, func() error {
 			mustBeNew := flags&ctlsock.Only != 0 // Only is O_EXCL
-			made, err := h.MapWith(ctx, record.Name, record.Size, mustBeNew)
+			made, err := mapped.MapWith(ctx, h.MapClient, record.Name, record.Size, mustBeNew)
 			record.Address = made.Address
 			return err
 		})
@@ -186,7 +188,7 @@ func (w *worker) join(ctx context.Context, h *client.Heap, record memoryRecord) 
 
 	mapping := &message.Mapping{Address: record.Address, Token: record.Token}
 	// This version of mapd can serve scratch mappings, including sparse ones.
-	x, err := h.MapStep(ctx, mapping, message.MapJoin, message.MapStep{Member: w.self, Scratch: true, Sparse: true})
+	x, err := mapped.MapStep(ctx, h.MapClient, mapping, message.MapJoin, message.MapStep{Member: w.self, Scratch: true, Sparse: true})
 	if err != nil {
 		return nil, err
 	}
@@ -204,14 +206,14 @@ func (g *programConn) unlink(ctx context.Context, h *client.Heap, name string) e
 	// MapOpen returns the allocation's mapping, and creates one if necessary. It comes first, so that an allocation that cannot
 	// be mapped keeps its name.
 	if err == nil {
-		x, err = h.MapStep(ctx, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: g.w.self})
+		x, err = mapped.MapStep(ctx, h.MapClient, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: g.w.self})
 	}
 	if err == nil {
 		const remove = true
-		err = h.SetName(ctx, message.Name{Name: name, Address: a}, remove)
+		err = names.Set(ctx, h.NameClient, message.Name{Name: name, Address: a}, remove)
 	}
 	if err == nil {
-		_, err = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()})
+		_, err = mapped.MapStep(ctx, h.MapClient, x, message.MapUnlink, message.MapStep{By: g.String()})
 	}
 	if message.CodeOf(err) == message.Missing { // the mapping has just ended, so free the allocation directly
 		return h.Free(ctx, a)

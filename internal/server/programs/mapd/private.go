@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"dmalloc/client/mapped"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/programs/mapd/swap"
 	"dmalloc/internal/sys/memfile"
@@ -57,14 +58,14 @@ func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
 		return "", err
 	}
 	const start = true
-	r, err := h.Mapd(ctx, n, start, 0) // 0: no statistics of a particular page
+	r, err := mapped.Mapd(ctx, h.MapClient, n, start, 0) // 0: no statistics of a particular page
 	return r.Listens, err
 }
 
 // Others returns the cluster's other nodes: far ones are on other machines, and near ones are on this machine.
 func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.Node) {
 	if h, err := w.cluster.client(ctx); err == nil && refresh {
-		_, _ = h.Decided(ctx) // updates w.cluster.dir; if it fails, the caller tries again later
+		_, _ = h.RPC.Decided(ctx) // updates w.cluster.dir; if it fails, the caller tries again later
 	}
 
 	d := w.cluster.dir.Load()

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"dmalloc/client/mapped"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -94,7 +95,7 @@ func (r request) change(c message.FileChange) error {
 	err = reclaiming(ctx, h, func() (err error) { // if space is short, waits for unlinked memories to be freed
 		stepCtx := wait.WithStepTimeout(m.ctx, changeTimeout) // limits each attempt instead of the whole change
 		mapping := &message.Mapping{Address: m.Address, Token: m.Token}
-		x, err = h.MapStep(stepCtx, mapping, message.MapChange, message.MapStep{File: &c})
+		x, err = mapped.MapStep(stepCtx, h.MapClient, mapping, message.MapChange, message.MapStep{File: &c})
 		return err
 	})
 	if err != nil {

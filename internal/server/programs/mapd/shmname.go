@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/mapped"
+	"dmalloc/client/names"
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
@@ -100,7 +102,7 @@ func attributesAt(ctx context.Context, h *client.Heap, at message.Addr) (message
 	q.Address = at
 	q.Value = message.MapsFirst // list only one mapping, starting at the address
 	var all []message.Mapping
-	a, err := h.AtAddress(ctx, q)
+	a, err := h.RPC.AtAddress(ctx, q)
 	if err == nil {
 		err = json.Unmarshal(a.Data, &all)
 	}
@@ -131,7 +133,7 @@ func (g *programConn) createFile(
 	a, f, err = g.attach(ctx, h, record, flags|ctlsock.Handle)
 	if err == nil {
 		const remove = false
-		err = h.SetName(ctx, message.Name{Name: name, Address: x.Address}, remove)
+		err = names.Set(ctx, h.NameClient, message.Name{Name: name, Address: x.Address}, remove)
 	}
 	if err != nil {
 		// Free the object, unless the name may have been set after all.
@@ -139,7 +141,7 @@ func (g *programConn) createFile(
 		// The open has failed, or SetName was refused.
 		certainlyUnnamed := len(a.FDs) == 0 || code == message.Taken || code == message.OutOfMemory
 		if certainlyUnnamed {
-			_, _ = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()}) // the first error matters more
+			_, _ = mapped.MapStep(ctx, h.MapClient, x, message.MapUnlink, message.MapStep{By: g.String()}) // the first error matters more
 		}
 		a.Close()
 	}
@@ -171,7 +173,7 @@ func (g *programConn) allocateFile(
 
 	for _, company := range all {
 		inCompany := &message.Mapping{Address: company.Base + pageSize} // any address in the company, to route the request there
-		x, err = h.MapStep(ctx, inCompany, message.MapCreate, message.MapStep{Member: g.w.self, File: &c})
+		x, err = mapped.MapStep(ctx, h.MapClient, inCompany, message.MapCreate, message.MapStep{Member: g.w.self, File: &c})
 		if message.CodeOf(err) != message.OutOfMemory {
 			break
 		}
@@ -188,7 +190,7 @@ func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string)
 		return a, err
 	}
 	// Find or create the mapping, for its token.
-	x, err := h.MapStep(ctx, &message.Mapping{Address: at}, message.MapOpen, message.MapStep{Member: g.w.self})
+	x, err := mapped.MapStep(ctx, h.MapClient, &message.Mapping{Address: at}, message.MapOpen, message.MapStep{Member: g.w.self})
 	if err != nil {
 		return a, err
 	}
@@ -206,7 +208,7 @@ func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock
 
 	// Check that the mapping with this token still exists, then remove the name, and then unlink the mapping. After a resend, a
 	// step that finds its work already done counts as a success.
-	_, err := h.MapStep(ctx, x, message.MapOpen, message.MapStep{Member: g.w.self})
+	_, err := mapped.MapStep(ctx, h.MapClient, x, message.MapOpen, message.MapStep{Member: g.w.self})
 	switch {
 	case message.CodeOf(err) == message.Missing && resent:
 		return nil
@@ -217,12 +219,12 @@ func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock
 	}
 
 	const remove = true
-	err = h.SetName(ctx, message.Name{Name: posixName(q.Data), Address: x.Address}, remove)
+	err = names.Set(ctx, h.NameClient, message.Name{Name: posixName(q.Data), Address: x.Address}, remove)
 	if err != nil && (!resent || message.CodeOf(err) != message.NotAllocated) { // the previous worker may have removed the name
 		return err
 	}
 
-	_, err = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()})
+	_, err = mapped.MapStep(ctx, h.MapClient, x, message.MapUnlink, message.MapStep{By: g.String()})
 	if message.CodeOf(err) == message.Missing {
 		if resent {
 			return nil

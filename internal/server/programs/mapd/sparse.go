@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/mapped"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -153,7 +154,7 @@ func listAccounts(ctx context.Context, h *client.Heap, job uint64) (accounts []a
 	errs := make([]error, len(companies))
 	var all sync.WaitGroup
 	for i, c := range companies {
-		all.Go(func() { lists[i], errs[i] = h.Mappings(ctx, c.ID) })
+		all.Go(func() { lists[i], errs[i] = h.Memory.Mappings(ctx, c.ID) })
 	}
 	all.Wait()
 
@@ -175,7 +176,7 @@ func (a account) grow(ctx context.Context, h *client.Heap, pages int) (added int
 		change := message.FileChange{Request: rand.Uint64(), Size: &size, AtLeast: true}
 
 		stepCtx, cancel := context.WithTimeout(ctx, chargeTimeout)
-		_, err = h.MapStep(stepCtx, a.Mapping, message.MapChange, message.MapStep{File: &change})
+		_, err = mapped.MapStep(stepCtx, h.MapClient, a.Mapping, message.MapChange, message.MapStep{File: &change})
 		cancel()
 		if err == nil {
 			return own * a.owners, nil

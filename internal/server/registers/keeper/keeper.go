@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/registers/quorum"
@@ -116,7 +117,7 @@ func (s *Service) handle(m *message.Message, reply service.Reply) {
 	// the write goes on whether REGUSE, which records the use, succeeds, fails or finds no slot.
 	proceed := func(*message.Message) { s.replica.Handle(m, reply) }
 	s.host.Slow(m, proceed, firstWriteDelay, func(ctx context.Context) (*message.Message, error) {
-		return nil, s.host.Heap().Change(ctx, message.REGUSE, nil)
+		return nil, s.host.Heap().RPC.Change(ctx, message.REGUSE, nil)
 	})
 }
 
@@ -133,7 +134,7 @@ func (s *Service) reportUse() {
 	s.reporting.Start(s.host.Go, func() {
 		ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 		defer cancel()
-		_ = s.host.Heap().Change(ctx, message.REGUSE, nil) // another node was first, or the next tick tries again
+		_ = s.host.Heap().RPC.Change(ctx, message.REGUSE, nil) // another node was first, or the next tick tries again
 		s.host.RefreshDirectory(ctx)
 	})
 }
@@ -155,7 +156,7 @@ func (s *Service) endAbandonedPause() {
 	s.resuming.Start(s.host.Go, func() {
 		ctx, cancel := wait.Within(s.host.Context(), reportTimeout)
 		defer cancel()
-		_ = s.host.Heap().CancelRestores(ctx) // the next tick tries again
+		_ = snapshots.CancelRestores(ctx, s.host.Heap().SnapshotClient) // the next tick tries again
 		s.host.RefreshDirectory(ctx)
 	})
 }
@@ -177,7 +178,9 @@ func (s *Service) move() {
 		ctx := wait.WithStepTimeout(s.host.Context(), time.Minute) // the move copies every register, and each of its requests has a timeout
 		err := s.replica.Move(ctx, config)
 		if err == nil {
-			err = s.host.Heap().RegistersMoved(ctx, config.Epoch)
+			done := message.New(message.REGDONE)
+			done.Value = config.Epoch
+			err = s.host.Heap().RPC.ChangeDirectory(ctx, done)
 		}
 		if err != nil && s.host.Context().Err() == nil {
 			s.host.Log().Warn("failed to move registers", "epoch", config.Epoch, "error", err)

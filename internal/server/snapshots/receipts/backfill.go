@@ -186,7 +186,7 @@ func (p peerTree) ask(op message.Op, q message.TreeRequest) (*message.Message, e
 	q.Generation = p.checkpoint.Origin.Generation
 	q.Size = uint64(p.checkpoint.Size)
 	message.Set(m, q)
-	return p.host.Heap().Ask(ctx, p.node, m)
+	return p.host.Heap().RPC.AskNode(ctx, p.node, m)
 }
 
 func (p peerTree) Extends(old int64) (proof tlog.TreeProof, err error) {

@@ -23,5 +23,5 @@
 //	FENCE9  The directory's leader deletes the chunks of content-addressed tables that belong to no value and no active upload.
 //
 // Checking a put or a get allocates nothing. One goroutine searches for unfinished work, and one for unused chunks. Each piece of
-// work and each running repair has another. Next: package plan, the client's part of FENCE1, and package slots.
+// work and each running repair has another. Next: internal/client/rpc/fence.go, the client's part of FENCE1, and package slots.
 package fence

@@ -67,7 +67,7 @@ func (g *Guard) newestVersion(ctx context.Context, table *message.Table) (_ uint
 	err = wait.Each(d.Companies[1:len(newest)], func(c message.Company) error {
 		m := message.New(message.REFRESH)
 		m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: slots.MarkerOf(table)})
-		a, err := g.host.Heap().Forward(ctx, c.ID, m)
+		a, err := g.host.Heap().RPC.Forward(ctx, c.ID, m)
 		if err != nil {
 			return err
 		}

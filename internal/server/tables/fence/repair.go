@@ -89,7 +89,7 @@ func (g *Guard) repair(r *owner.Replica, id string, t *message.Table) {
 	x.running[id] = g.host.Go(func() {
 		ctx, cancel := wait.Within(g.host.Context(), repairTimeout)
 		defer cancel()
-		err := g.host.Heap().RepairCompany(ctx, t, r.ID)
+		err := g.host.Heap().Store.RepairIn(ctx, t, r.ID)
 		if err != nil && g.host.Context().Err() == nil {
 			g.host.Log().Warn("failed to check which keys have moved", "company", r.ID, "table", t.Name, "error", err)
 		}

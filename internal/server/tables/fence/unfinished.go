@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/server/company/owner"
@@ -107,9 +108,9 @@ func (g *Guard) finish(ctx context.Context, c *catalog, work unfinished) {
 	var err error
 	switch work.kind {
 	case dropWork:
-		err = g.host.Heap().FinishDrop(ctx, c.Directory, t)
+		err = g.host.Heap().Store.FinishDrop(ctx, c.Directory, t.Name, t.ID, c.Directory.Fence())
 	case switchWork:
-		err = g.host.Heap().FinishSwitch(ctx, c.Directory, t.Name, work.company)
+		err = g.host.Heap().Store.FinishSwitchIn(multistep.At(ctx, c.Directory), c.Directory, t.Name, work.company)
 	}
 	if err != nil && ctx.Err() == nil {
 		g.host.Log().Warn("failed to finish a "+string(work.kind), "table", t.Name, "error", err)

@@ -9,6 +9,6 @@
 //	KEYVIEWS3  A slow request never replaces the view of a later one. Its client has given up on it, and may have unlocked the table.
 //	KEYVIEWS4  A view of a replica that has been withdrawn for damage returns no more rows. Its client then begins again.
 //
-// The client makes the views of several companies agree: see Store.ReadAll in client/internal/kv. Each request has a goroutine, and
+// The client makes the views of several companies agree: see Store.ReadAll in internal/client/kv. Each request has a goroutine, and
 // their number is bounded.
 package keyviews

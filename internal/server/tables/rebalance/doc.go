@@ -24,5 +24,5 @@
 //
 // One goroutine per node does the reviews and their moves. The first move of a new table runs in a goroutine of its request.
 //
-// Next: package balance, and the mover in package client/internal/kv.
+// Next: package balance, and the mover in package internal/client/kv.
 package rebalance

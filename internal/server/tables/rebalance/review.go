@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/tables/balance"
 	"dmalloc/internal/core/tables/slots"
@@ -45,7 +46,7 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	if blocked != nil { // the review may end in refusing those changes, which a stale directory must not cause
 		ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 		defer cancel()
-		d, err = s.host.Heap().Decided(ctx) // a linearizable read
+		d, err = s.host.Heap().RPC.Decided(ctx) // a linearizable read
 		if err != nil {
 			return true, err
 		}
@@ -130,11 +131,11 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	// Record it in the directory, unless the plan is already out of date, and run it.
 	ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 	defer cancel()
-	current, err := s.host.Heap().Decided(ctx)
+	current, err := s.host.Heap().RPC.Decided(ctx)
 	if err != nil || layoutOf(current) != layoutOf(d) {
 		return true, err
 	}
-	err = s.host.Heap().BeginMove(ctx, d, m.Table, m.Slots, m.To)
+	err = kv.BeginMove(ctx, s.host.Heap().Store, d, m.Table, m.Slots, m.To)
 	if message.CodeOf(err) == message.Stale {
 		return true, nil // another leader was first
 	}
@@ -160,7 +161,7 @@ func (s *Service) repair(d *message.Directory, r *owner.Replica, x *schedule) er
 		if t.Moves == 0 || int(r.ID) >= t.Reach() { // it never moved, or cannot have keys in this company
 			continue
 		}
-		if err := s.host.Heap().RepairTable(ctx, t.Name); err != nil && message.CodeOf(err) != message.Missing {
+		if err := kv.RepairSlots(ctx, s.host.Heap().Store, t.Name); err != nil && message.CodeOf(err) != message.Missing {
 			return err
 		}
 	}
@@ -178,7 +179,7 @@ func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message
 
 	ctx, cancel := wait.Within(s.host.Context(), moveTimeout)
 	defer cancel()
-	err = s.host.Heap().FinishMove(ctx, table)
+	err = kv.FinishMove(ctx, s.host.Heap().Store, table)
 	if message.CodeOf(err) == message.OutOfMemory && to == x.target.Company { // the target has refused it (REBALANCE4)
 		x.refused.add(time.Now(), x.target)
 	} else if err == nil && s.host.Directory().Settings.Packed {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"dmalloc/internal/client/kv"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/balance"
 	"dmalloc/internal/server/service"
@@ -59,7 +60,7 @@ func (s *Service) AddTable(m *message.Message, reply service.Reply) {
 
 // startElsewhere moves all slots of a new table out of its first company.
 func (s *Service) startElsewhere(ctx context.Context, created message.Table, first balance.Load) error {
-	d, err := s.host.Heap().Decided(ctx) // a linearizable read of the directory
+	d, err := s.host.Heap().RPC.Decided(ctx) // a linearizable read of the directory
 	if err != nil {
 		return err
 	}
@@ -76,9 +77,9 @@ func (s *Service) startElsewhere(ctx context.Context, created message.Table, fir
 		if err != nil || !ok {
 			return err
 		}
-		if err := s.host.Heap().BeginMove(ctx, d, t, t.SlotsOf(first.Company), to); err != nil {
+		if err := kv.BeginMove(ctx, s.host.Heap().Store, d, t, t.SlotsOf(first.Company), to); err != nil {
 			return err
 		}
 	}
-	return s.host.Heap().FinishMove(ctx, t.Name)
+	return kv.FinishMove(ctx, s.host.Heap().Store, t.Name)
 }

@@ -31,7 +31,7 @@ const (
 // has two indexes: one in the request, and one among those that the heap gets. respond merges the two kinds of results again.
 type batch struct {
 	c      *web.Call
-	heap   Heap
+	heap   web.Heap
 	table  string // "" in a batch of memory operations
 	length int    // the number of elements parsed so far, which is also the index of the one being parsed
 	memory int    // the bytes that are reserved for the body and the elements
@@ -89,7 +89,7 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 	}
 
 	// A keyed request is identified by its table and its elements. Bind the key now, because parsing modifies the body.
-	if b.heap, err = web.Bind[Heap](c, b.table, web.JSONSum(array)); err != nil {
+	if b.heap, err = c.Bind(b.table, web.JSONSum(array)); err != nil {
 		return nil, nil, err
 	}
 

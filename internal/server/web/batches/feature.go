@@ -1,24 +1,9 @@
 package batches
 
 import (
-	"context"
-
-	"dmalloc/client"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/jsonschema"
-	"dmalloc/message"
 )
-
-// Heap is what these routes need of the node's client. If only some elements fail, the error is a *client.BatchError.
-type Heap interface {
-	MallocHandles(ctx context.Context, sizes []uint64) ([]message.Handle, error)
-	FreeBatch(ctx context.Context, addresses []message.Addr) error
-	WriteBatch(ctx context.Context, writes []client.Range) error
-	ReadBatchTogether(ctx context.Context, reads []client.Range) error
-	TablePutBatch(ctx context.Context, table string, puts []client.Put) ([]client.TableRow, error)
-	// TableGetBatchUpTo fails with tables.ErrBatchTooLarge if the values total more than limit bytes.
-	TableGetBatchUpTo(ctx context.Context, table string, keys []string, limit int) ([]client.TableRow, error)
-}
 
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {

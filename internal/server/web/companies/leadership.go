@@ -83,14 +83,14 @@ func decodeLead(d *web.Decoder) leaderTransfer {
 	return leaderTransfer{companyInPath(d), decodeLeader(d)}
 }
 
-func lead(ctx context.Context, _ *web.Call, h Heap, in leaderTransfer) (leaderTransfer, error) {
+func lead(ctx context.Context, _ *web.Call, h web.Heap, in leaderTransfer) (leaderTransfer, error) {
 	return in, h.Lead(ctx, in.Company, in.Node)
 }
 
-func setMaster(ctx context.Context, _ *web.Call, h Heap, node message.NodeID) (client.Mastery, error) {
+func setMaster(ctx context.Context, _ *web.Call, h web.Heap, node message.NodeID) (client.Mastery, error) {
 	return h.LeadAll(ctx, node)
 }
 
-func dropMaster(ctx context.Context, _ *web.Call, h Heap) (web.None, error) {
+func dropMaster(ctx context.Context, _ *web.Call, h web.Heap) (web.None, error) {
 	return web.None{}, h.ClearMaster(ctx)
 }

@@ -61,7 +61,7 @@ func historyRoutes() []web.Route {
 	}
 }
 
-func listCompanies(ctx context.Context, _ *web.Call, h Heap) (companyList, error) {
+func listCompanies(ctx context.Context, _ *web.Call, h web.Heap) (companyList, error) {
 	all, err := h.Companies(ctx)
 	all = web.NonNil(all)
 	for i := range all {
@@ -70,7 +70,7 @@ func listCompanies(ctx context.Context, _ *web.Call, h Heap) (companyList, error
 	return companyList{all}, err
 }
 
-func listLeaders(ctx context.Context, _ *web.Call, h Heap) (leaderList, error) {
+func listLeaders(ctx context.Context, _ *web.Call, h web.Heap) (leaderList, error) {
 	all, err := h.Elections(ctx)
 	return leaderList{web.NonNil(all)}, err
 }
@@ -83,7 +83,7 @@ func decodeGraph(d *web.Decoder) string {
 	return view
 }
 
-func graph(ctx context.Context, c *web.Call, _ Heap, view string) ([]byte, error) {
+func graph(ctx context.Context, c *web.Call, _ web.Heap, view string) ([]byte, error) {
 	if c.Config().Graph == nil {
 		return nil, message.Errorf(message.Unsupported, "this node does not support graphs")
 	}

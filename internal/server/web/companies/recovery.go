@@ -43,6 +43,6 @@ func decodeRecover(d *web.Decoder) recoverRequest {
 	return recoverRequest{companyInPath(d), d.Flag("yes")}
 }
 
-func recoverCompany(ctx context.Context, _ *web.Call, h Heap, in recoverRequest) (client.Recovery, error) {
+func recoverCompany(ctx context.Context, _ *web.Call, h web.Heap, in recoverRequest) (client.Recovery, error) {
 	return h.Recover(ctx, in.company, in.confirmed)
 }

@@ -1,32 +1,13 @@
 package documents
 
 import (
-	"context"
 	"slices"
 
-	"dmalloc/client"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/jsonschema"
 	"dmalloc/message"
 )
-
-// Heap is what these routes need of the node's client. The name of a document is NAMESPACE/ID.
-type Heap interface {
-	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
-	DropNamespace(ctx context.Context, name string) error
-	Namespaces(ctx context.Context) ([]message.Table, error)
-	Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error)
-	PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error)
-	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error)
-	DropDocument(ctx context.Context, name string, ifVersion uint64) error
-	Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error)
-	Watch(ctx context.Context, seen []client.Seen) (DocumentWatch, error)
-	PagerInstances(ctx context.Context) (map[string]client.PagerInstances, error)
-	PollPager(ctx context.Context, ns string, token uint64, p client.PagerPoll) (client.PagerBatch, error)
-	AnswerPager(ctx context.Context, ns string, token uint64, handle string, d *client.Document, refusal error) error
-	PushDocument(ctx context.Context, name string, token uint64, d *client.Document) (client.Edited, error)
-}
 
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {

@@ -174,7 +174,7 @@ func decodePoll(d *web.Decoder) (in pollRequest) {
 	return in
 }
 
-func pollPager(ctx context.Context, c *web.Call, h Heap, in pollRequest) (pagerCalls, error) {
+func pollPager(ctx context.Context, c *web.Call, h web.Heap, in pollRequest) (pagerCalls, error) {
 	if err := c.BeginStream(); err != nil { // a long poll counts as a stream, and not as an open request
 		return pagerCalls{}, err
 	}
@@ -237,7 +237,7 @@ func decodeAnswer(d *web.Decoder) (in pagerUpdate) {
 	return in
 }
 
-func answerPager(ctx context.Context, c *web.Call, h Heap, in pagerUpdate) (web.None, error) {
+func answerPager(ctx context.Context, c *web.Call, h web.Heap, in pagerUpdate) (web.None, error) {
 	return web.None{}, h.AnswerPager(ctx, c.Vars[0], in.token, c.Vars[1], in.document, in.refusal)
 }
 
@@ -250,7 +250,7 @@ func decodePush(d *web.Decoder) pagerUpdate {
 	return in
 }
 
-func pushDocument(ctx context.Context, c *web.Call, h Heap, in pagerUpdate) (client.Edited, error) {
+func pushDocument(ctx context.Context, c *web.Call, h web.Heap, in pagerUpdate) (client.Edited, error) {
 	return h.PushDocument(ctx, documentName(c), in.token, in.document)
 }
 
@@ -261,7 +261,7 @@ func decodeEvict(d *web.Decoder) uint64 {
 	return token
 }
 
-func evictDocument(ctx context.Context, c *web.Call, h Heap, token uint64) (web.None, error) {
+func evictDocument(ctx context.Context, c *web.Call, h web.Heap, token uint64) (web.None, error) {
 	_, err := h.PushDocument(ctx, documentName(c), token, nil) // a nil document removes it from the cache
 	return web.None{}, err
 }

@@ -241,7 +241,7 @@ func namespaceOf(t message.Table) namespace {
 	return n
 }
 
-func listNamespaces(ctx context.Context, c *web.Call, h Heap) (namespaceList, error) {
+func listNamespaces(ctx context.Context, c *web.Call, h web.Heap) (namespaceList, error) {
 	all, err := h.Namespaces(ctx)
 	var instances map[string]client.PagerInstances
 	if slices.ContainsFunc(all, func(t message.Table) bool { return t.Pager.IsCustom() }) {
@@ -273,12 +273,12 @@ func decodeNamespace(d *web.Decoder) message.Pager {
 	return p
 }
 
-func makeNamespace(ctx context.Context, c *web.Call, h Heap, p message.Pager) (namespace, error) {
+func makeNamespace(ctx context.Context, c *web.Call, h web.Heap, p message.Pager) (namespace, error) {
 	t, err := h.MakeNamespace(ctx, c.Vars[0], p)
 	return namespaceOf(t), err
 }
 
-func dropNamespace(ctx context.Context, c *web.Call, h Heap) error {
+func dropNamespace(ctx context.Context, c *web.Call, h web.Heap) error {
 	return h.DropNamespace(ctx, c.Vars[0])
 }
 
@@ -286,7 +286,7 @@ func decodePageLimit(d *web.Decoder) int {
 	return int(d.QueryNumber("limit", web.DefaultPage, 1, web.MaxPage))
 }
 
-func listDocuments(ctx context.Context, c *web.Call, h Heap, limit int) (documentPage, error) {
+func listDocuments(ctx context.Context, c *web.Call, h web.Heap, limit int) (documentPage, error) {
 	rows, next, err := h.Documents(ctx, c.Vars[0], c.Query.Get("from"), limit)
 	// Only a complete page gets an ETag. One that omits an unavailable company must not be reported as "not modified".
 	if err == nil && listing.From(ctx).Err() == nil {
@@ -315,7 +315,7 @@ func getDocument(c *web.Call) error {
 func sendDocument(c *web.Call) (need int, err error) {
 	ctx, cancel := c.Context()
 	defer cancel()
-	d, rev, err := web.HeapOf[Heap](c).Document(ctx, documentName(c))
+	d, rev, err := c.Heap().Document(ctx, documentName(c))
 	if err != nil {
 		return 0, err
 	}
@@ -340,7 +340,7 @@ func changeDocument(ctx context.Context, c *web.Call, apply func(ifVersion uint6
 		Kind:  "document",
 		Apply: apply,
 		Read: func() (web.Resource, error) {
-			d, rev, err := web.HeapOf[Heap](c).Document(ctx, documentName(c))
+			d, rev, err := c.Heap().Document(ctx, documentName(c))
 			if err != nil {
 				return web.Resource{}, err
 			}
@@ -394,7 +394,7 @@ func decodeDocument(d *web.Decoder) (in documentRequest) {
 	return in
 }
 
-func putDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) (done client.Edited, err error) {
+func putDocument(ctx context.Context, c *web.Call, h web.Heap, in documentRequest) (done client.Edited, err error) {
 	signed := document.Sign(in.Document, nil, in.newID) // gives each entry the _id and _sig that it lacks
 	err = changeDocument(ctx, c, func(ifVersion uint64) (err error) {
 		done, err = h.PutDocument(ctx, documentName(c), signed, ifVersion)
@@ -407,7 +407,7 @@ func putDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) (
 }
 
 // postDocument creates a document with a generated id.
-func postDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) (createResult, error) {
+func postDocument(ctx context.Context, c *web.Call, h web.Heap, in documentRequest) (createResult, error) {
 	if in.ID != "" {
 		return createResult{}, message.Errorf(message.InvalidArgument,
 			"the document has the _id %s, but POST generates the id; nothing was changed; omit _id, or use PUT /v1/documents/%s/%[1]s",
@@ -444,7 +444,7 @@ func decodeEdit(d *web.Decoder) *client.DocumentEdit {
 	return e
 }
 
-func patchDocument(ctx context.Context, c *web.Call, h Heap, e *client.DocumentEdit) (done client.Edited, err error) {
+func patchDocument(ctx context.Context, c *web.Call, h web.Heap, e *client.DocumentEdit) (done client.Edited, err error) {
 	err = changeDocument(ctx, c, func(ifVersion uint64) (err error) {
 		done, err = h.EditDocument(ctx, documentName(c), e, ifVersion)
 		return err
@@ -461,7 +461,7 @@ func decodeDrop(d *web.Decoder) web.None {
 	return none
 }
 
-func dropDocument(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
+func dropDocument(ctx context.Context, c *web.Call, h web.Heap, _ web.None) (web.None, error) {
 	return web.None{}, changeDocument(ctx, c, func(ifVersion uint64) error {
 		return h.DropDocument(ctx, documentName(c), ifVersion)
 	})

@@ -98,7 +98,7 @@ func decodeTool(d *web.Decoder) toolRequest {
 }
 
 // runTool runs a document tool on this node, without contacting the cluster.
-func runTool(ctx context.Context, c *web.Call, _ Heap, in toolRequest) (map[string]json.RawMessage, error) {
+func runTool(ctx context.Context, c *web.Call, _ web.Heap, in toolRequest) (map[string]json.RawMessage, error) {
 	newID := func() string { return strings.ToLower(rand.Text()[:16]) }
 	b, err := in.tool.RunUntil(in.inputs, newID, ctx.Err) // the tool polls ctx.Err, and stops at an error
 	if errors.Is(err, context.DeadlineExceeded) {

@@ -15,15 +15,6 @@ import (
 	"dmalloc/message"
 )
 
-// DocumentWatch is implemented by the result of client.Heap.OpenDocuments. It is an alias, so that the stub in the tests of package
-// web can return it without an import cycle.
-type DocumentWatch = interface {
-	News() <-chan struct{}              // signaled when Next may have an event
-	Next() (client.DocumentEvent, bool) // does not block; false means that no event is ready
-	Wake()                              // signals News without an event
-	Close()
-}
-
 // maxWatchList limits the size of a list of documents to watch, in bytes.
 const maxWatchList = 4 << 20
 
@@ -246,7 +237,7 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 	}
-	w, err := web.HeapOf[Heap](c).Watch(ctx, seen)
+	w, err := c.Heap().Watch(ctx, seen)
 	if err != nil {
 		return err
 	}
@@ -298,7 +289,7 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 // For speed, the loop waits on a single channel, w.News. The end of the stream and the keepalive timer signal that channel too,
 // through w.Wake. A select on several channels, one of them shared by all streams, would add a fifth to the cost of the system
 // call that sends an event.
-func relay(ctx context.Context, c *web.Call, s *web.Stream, w DocumentWatch, alone bool) error {
+func relay(ctx context.Context, c *web.Call, s *web.Stream, w web.DocumentWatch, alone bool) error {
 	var ended atomic.Bool
 	end := func() {
 		ended.Store(true)
@@ -340,7 +331,7 @@ func relay(ctx context.Context, c *web.Call, s *web.Stream, w DocumentWatch, alo
 }
 
 // firstEvent waits for the first event about a document, as long as any other read may take.
-func firstEvent(ctx context.Context, c *web.Call, w DocumentWatch) (client.DocumentEvent, error) {
+func firstEvent(ctx context.Context, c *web.Call, w web.DocumentWatch) (client.DocumentEvent, error) {
 	late := time.NewTimer(web.DefaultTimeout)
 	defer late.Stop()
 	for {

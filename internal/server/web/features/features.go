@@ -43,24 +43,3 @@ func init() {
 		page.Feature,
 	)
 }
-
-// Heap is what all routes together need. web.Config.Heap must implement it.
-type Heap interface {
-	web.Heap
-	memory.Heap
-	transactions.Heap
-	batches.Heap
-	names.Heap
-	snapshots.Heap
-	leases.Heap
-	registers.Heap
-	documents.Heap
-	tables.Heap
-	locks.Heap
-	receipts.Heap
-	jobs.Heap
-	status.Heap
-	nodes.Heap
-	companies.Heap
-	raft.Heap
-}

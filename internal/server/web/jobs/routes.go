@@ -15,14 +15,6 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error)
-	AddJob(ctx context.Context, name string, module []byte) (message.Job, error) // replaces a job of the same name
-	DropJob(ctx context.Context, name string) error
-	Jobs(ctx context.Context) ([]message.Job, error) // only uploaded jobs
-}
-
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
 	return web.Feature{
@@ -137,7 +129,7 @@ func jobRoutes() []web.Route {
 	}
 }
 
-func listJobs(ctx context.Context, _ *web.Call, h Heap) (jobList, error) {
+func listJobs(ctx context.Context, _ *web.Call, h web.Heap) (jobList, error) {
 	modules, err := h.Jobs(ctx)
 	out := jobList{Jobs: []jobRow{}}
 	for _, name := range job.Builtins() {
@@ -169,7 +161,7 @@ func decodeRun(d *web.Decoder) message.JobRequest {
 	return q
 }
 
-func runJob(ctx context.Context, c *web.Call, h Heap, q message.JobRequest) (message.JobResult, error) {
+func runJob(ctx context.Context, c *web.Call, h web.Heap, q message.JobRequest) (message.JobResult, error) {
 	out, err := h.RunJob(ctx, q)
 	if err != nil {
 		return out, err
@@ -208,7 +200,7 @@ func decodeModule(d *web.Decoder) []byte {
 	if d.Valid() && d.Query.Get("timeout") == "" {
 		probe, cancel := context.WithTimeout(d.R.Context(), web.DefaultTimeout)
 		defer cancel()
-		_, err := web.HeapOf[Heap](d.Call).Jobs(probe)
+		_, err := d.Call.Heap().Jobs(probe)
 		if message.CodeOf(err) == message.Unavailable {
 			d.Check(fmt.Errorf("cannot add job %s: %w", d.Vars[0], err))
 		}
@@ -216,7 +208,7 @@ func decodeModule(d *web.Decoder) []byte {
 	return b
 }
 
-func addJob(ctx context.Context, c *web.Call, h Heap, module []byte) (message.Job, error) {
+func addJob(ctx context.Context, c *web.Call, h web.Heap, module []byte) (message.Job, error) {
 	return h.AddJob(ctx, c.Vars[0], module)
 }
 
@@ -225,6 +217,6 @@ func decodeDropJob(d *web.Decoder) web.None {
 	return web.NoBody(d)
 }
 
-func dropJob(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
+func dropJob(ctx context.Context, c *web.Call, h web.Heap, _ web.None) (web.None, error) {
 	return web.None{}, h.DropJob(ctx, c.Vars[0])
 }

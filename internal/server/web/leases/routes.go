@@ -10,17 +10,6 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	// Lease acquires a lease for this node on the block that contains a. A length of 0 means the default. Release fails with Fenced if
-	// this node has no lease there.
-	Lease(ctx context.Context, a message.Addr, mode string, length time.Duration) (message.Lease, error)
-	Release(ctx context.Context, a message.Addr) (message.Lease, error)
-	// Sync writes back this node's cached changes to the block that contains a, or to all blocks if a is 0.
-	Sync(ctx context.Context, a message.Addr) (bytes uint64, err error)
-	Leases(ctx context.Context) ([]message.Lease, error) // of all nodes
-}
-
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
 	return web.Feature{
@@ -116,7 +105,7 @@ func leaseRoutes() []web.Route {
 	}
 }
 
-func listLeases(ctx context.Context, _ *web.Call, h Heap) (leaseList, error) {
+func listLeases(ctx context.Context, _ *web.Call, h web.Heap) (leaseList, error) {
 	all, err := h.Leases(ctx)
 	return leaseList{web.NonNil(all)}, err
 }
@@ -142,7 +131,7 @@ func decodeLease(d *web.Decoder) leaseRequest {
 	return leaseRequest{a, mode, time.Duration(ms) * time.Millisecond}
 }
 
-func acquireLease(ctx context.Context, c *web.Call, h Heap, in leaseRequest) (message.Lease, error) {
+func acquireLease(ctx context.Context, c *web.Call, h web.Heap, in leaseRequest) (message.Lease, error) {
 	l, err := h.Lease(ctx, in.address, in.mode, in.length)
 	if err == nil {
 		c.W.Header().Set("Location", "/v1/leases/"+l.Address.String())
@@ -156,7 +145,7 @@ func decodeRelease(d *web.Decoder) message.Addr {
 	return a
 }
 
-func releaseLease(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (message.Lease, error) {
+func releaseLease(ctx context.Context, _ *web.Call, h web.Heap, a message.Addr) (message.Lease, error) {
 	return h.Release(ctx, a)
 }
 
@@ -173,7 +162,7 @@ func decodeSync(d *web.Decoder) message.Addr {
 	return a
 }
 
-func writeBack(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (syncResult, error) {
+func writeBack(ctx context.Context, _ *web.Call, h web.Heap, a message.Addr) (syncResult, error) {
 	n, err := h.Sync(ctx, a)
 	return syncResult{n}, err
 }

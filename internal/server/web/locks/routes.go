@@ -15,15 +15,6 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	AcquireLock(ctx context.Context, name string, o client.LockOptions) (client.LockInfo, error)
-	RenewLock(ctx context.Context, name string, token uint64, ttl time.Duration) error
-	ReleaseLock(ctx context.Context, name string, token uint64) error
-	GetLock(ctx context.Context, name string) (client.LockInfo, error)
-	Locks(ctx context.Context, from string, limit int) (all []client.LockInfo, next string, err error)
-}
-
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
 	return web.Feature{
@@ -178,7 +169,7 @@ func decodeLimit(d *web.Decoder) int {
 	return int(d.QueryNumber("limit", client.MaxLockList, 1, client.MaxLockList))
 }
 
-func listLocks(ctx context.Context, c *web.Call, h Heap, limit int) (lockList, error) {
+func listLocks(ctx context.Context, c *web.Call, h web.Heap, limit int) (lockList, error) {
 	all, next, err := h.Locks(ctx, c.Query.Get("from"), limit)
 	out := lockList{make([]heldLock, len(all)), next}
 	for i, l := range all {
@@ -187,7 +178,7 @@ func listLocks(ctx context.Context, c *web.Call, h Heap, limit int) (lockList, e
 	return out, err
 }
 
-func getLock(ctx context.Context, c *web.Call, h Heap) (heldLock, error) {
+func getLock(ctx context.Context, c *web.Call, h web.Heap) (heldLock, error) {
 	l, err := h.GetLock(ctx, c.Vars[0])
 	return describeLock(l), err
 }
@@ -204,7 +195,7 @@ func decodeAcquire(d *web.Decoder) client.LockOptions {
 	return o
 }
 
-func acquireLock(ctx context.Context, c *web.Call, h Heap, o client.LockOptions) (acquiredLock, error) {
+func acquireLock(ctx context.Context, c *web.Call, h web.Heap, o client.LockOptions) (acquiredLock, error) {
 	address, _, _ := net.SplitHostPort(c.R.RemoteAddr)
 	o.Holder = cmp.Or(o.Holder, address, "http")
 
@@ -258,7 +249,7 @@ func decodeRenew(d *web.Decoder) renewRequest {
 	return in
 }
 
-func renewLock(ctx context.Context, c *web.Call, h Heap, in renewRequest) (lockTerm, error) {
+func renewLock(ctx context.Context, c *web.Call, h web.Heap, in renewRequest) (lockTerm, error) {
 	term := lockTerm{Name: c.Vars[0], Token: in.token, LeftMS: in.ttl.Milliseconds()}
 	return term, h.RenewLock(ctx, c.Vars[0], in.token, in.ttl)
 }
@@ -272,6 +263,6 @@ func decodeToken(d *web.Decoder) uint64 {
 	return token
 }
 
-func releaseLock(ctx context.Context, c *web.Call, h Heap, token uint64) (web.None, error) {
+func releaseLock(ctx context.Context, c *web.Call, h web.Heap, token uint64) (web.None, error) {
 	return web.None{}, h.ReleaseLock(ctx, c.Vars[0], token)
 }

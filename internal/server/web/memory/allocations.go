@@ -178,7 +178,7 @@ func decodeMalloc(d *web.Decoder) (in mallocRequest) {
 	return in
 }
 
-func malloc(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (mallocResult, error) {
+func malloc(ctx context.Context, c *web.Call, h web.Heap, in mallocRequest) (mallocResult, error) {
 	x, err := h.MallocWith(ctx, in.size, in.MallocOptions)
 	if err != nil {
 		return mallocResult{}, err
@@ -194,7 +194,7 @@ func malloc(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (mallocR
 	}, nil
 }
 
-func makeBlock(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (makeBlockResult, error) {
+func makeBlock(ctx context.Context, c *web.Call, h web.Heap, in mallocRequest) (makeBlockResult, error) {
 	in.Name = c.Vars[0] // on this route, {addr} is a name
 	x, created, err := h.MakeBlock(ctx, in.size, in.MallocOptions)
 	result := mallocResult{
@@ -217,14 +217,14 @@ func decodeFree(d *web.Decoder) message.Addr {
 	return a
 }
 
-func free(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (web.None, error) {
+func free(ctx context.Context, _ *web.Call, h web.Heap, a message.Addr) (web.None, error) {
 	return web.None{}, h.Free(ctx, a)
 }
 
 // lookUpResolved returns the allocation at a, the address to which the path was resolved. If the path has a name, its allocation
 // may have been freed meanwhile, and the address reused. So the path is resolved again after the lookup, until the address stays
 // the same.
-func lookUpResolved(ctx context.Context, c *web.Call, h Heap, a message.Addr) (message.Allocation, error) {
+func lookUpResolved(ctx context.Context, c *web.Call, h web.Heap, a message.Addr) (message.Allocation, error) {
 	for {
 		x, err := h.Lookup(ctx, a)
 		if err != nil && message.CodeOf(err) != message.NotAllocated {
@@ -238,7 +238,7 @@ func lookUpResolved(ctx context.Context, c *web.Call, h Heap, a message.Addr) (m
 	}
 }
 
-func getAllocation(ctx context.Context, c *web.Call, h Heap, a message.Addr) (allocationDetails, error) {
+func getAllocation(ctx context.Context, c *web.Call, h web.Heap, a message.Addr) (allocationDetails, error) {
 	x, err := lookUpResolved(ctx, c, h, a)
 	if err != nil {
 		return allocationDetails{}, err
@@ -306,7 +306,7 @@ func (f *filter) selects(company message.CompanyID, owners []message.NodeID) boo
 }
 
 // listAllocations returns one page. A company that is down fails only the page on which its allocations would be.
-func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (allocationPage, error) {
+func listAllocations(ctx context.Context, _ *web.Call, h web.Heap, f filter) (allocationPage, error) {
 	// The request's context has a listing, which records the companies that were unreachable. Those that the filter excludes do
 	// not count as missing.
 	l := listing.From(ctx)
@@ -327,7 +327,7 @@ func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (alloca
 }
 
 // scanAllocations fills a page, and advances f.from. It fetches one allocation more than fits, to know whether there is a next page.
-func scanAllocations(ctx context.Context, h Heap, f *filter) (allocationPage, error) {
+func scanAllocations(ctx context.Context, h web.Heap, f *filter) (allocationPage, error) {
 	ctx = multistep.Begin(ctx) // fail if the heap is restored between two of the calls below
 	out := allocationPage{Allocations: []message.Allocation{}}
 	scanned := 0

@@ -127,7 +127,7 @@ func memoryRoutes() []web.Route {
 func lookUp(c *web.Call, a message.Addr) (message.Allocation, error) {
 	ctx, cancel := c.Context()
 	defer cancel()
-	return web.HeapOf[Heap](c).Lookup(ctx, a)
+	return c.Heap().Lookup(ctx, a)
 }
 
 // read serves GET /v1/memory/{addr}.
@@ -168,7 +168,7 @@ func read(c *web.Call) error {
 	if given == "" {
 		size = x.Size - uint64(a-x.Address)
 	}
-	if err := client.Fits(x, "read", a, size); err != nil {
+	if err := x.Fits("read", a, size); err != nil {
 		return err
 	}
 
@@ -244,7 +244,7 @@ func streamBytes(c *web.Call, a message.Addr, size uint64, part string) error {
 func readPiece(c *web.Call, p []byte, a message.Addr) error {
 	ctx, cancel := c.Context()
 	defer cancel()
-	return web.HeapOf[Heap](c).ReadAt(ctx, p, a)
+	return c.Heap().ReadAt(ctx, p, a)
 }
 
 // write serves PUT /v1/memory/{addr}. It writes nothing until the whole body has been checked (WEB1).
@@ -306,7 +306,7 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 		// "lookups" keeps this use apart from those.
 		prefix, err := c.BodyPrefix()
 		if err == nil {
-			_, err = web.Bind[Heap](c, "lookups", ranges, prefix) // c.Lookups returns the bound heap from now on
+			_, err = c.Bind("lookups", ranges, prefix) // c.Lookups returns the bound heap from now on
 		}
 		if err != nil {
 			return 0, x, err
@@ -318,7 +318,7 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	x, err = c.Lookups().(Heap).PinAllocation(ctx, a) // with a key, every retry gets the first attempt's result
+	x, err = c.Lookups().PinAllocation(ctx, a) // with a key, every retry gets the first attempt's result
 	return a, x, err
 }
 
@@ -345,7 +345,7 @@ func writeWhole(c *web.Call, x message.Allocation, base, at message.Addr, want i
 		return lengthMismatch(c.R.Header.Get("Content-Range"), uint64(want), uint64(n))
 	}
 
-	if err := client.Fits(x, "write", at, uint64(n)); err != nil {
+	if err := x.Fits("write", at, uint64(n)); err != nil {
 		return err
 	}
 	w, err := writePiece(c, b, base, at)
@@ -404,7 +404,7 @@ func writePiece(c *web.Call, p []byte, base, at message.Addr) (client.Written, e
 	if key, _ := c.IdempotencyKey(); key != "" { // Bind reports an invalid key
 		sum = sha256.Sum256(p)
 	}
-	heap, err := web.Bind[Heap](c, uint64(at-base), len(p), sum)
+	heap, err := c.Bind(uint64(at-base), len(p), sum)
 	if err != nil {
 		return client.Written{}, err
 	}
@@ -433,12 +433,12 @@ func decodeAtomic(d *web.Decoder) (in atomicRequest) {
 	return in
 }
 
-func compareAndSwap(ctx context.Context, _ *web.Call, h Heap, in atomicRequest) (swapResult, error) {
+func compareAndSwap(ctx context.Context, _ *web.Call, h web.Heap, in atomicRequest) (swapResult, error) {
 	current, ok, err := h.CompareAndSwap(ctx, in.address, in.operands[0], in.operands[1])
 	return swapResult{in.address, ok, current}, err
 }
 
-func fetchAdd(ctx context.Context, _ *web.Call, h Heap, in atomicRequest) (addResult, error) {
+func fetchAdd(ctx context.Context, _ *web.Call, h web.Heap, in atomicRequest) (addResult, error) {
 	old, err := h.FetchAdd(ctx, in.address, in.operands[0])
 	return addResult{in.address, old}, err
 }
@@ -448,12 +448,12 @@ func fetchAdd(ctx context.Context, _ *web.Call, h Heap, in atomicRequest) (addRe
 func writeRange(c *web.Call, x message.Allocation, a message.Addr, length int64) (message.Addr, int64, error) {
 	all := c.R.Header.Values("Content-Range")
 	if len(all) == 0 {
-		return a, length, client.Fits(x, "write", a, uint64(max(length, 1))) // without a length, check just the first byte
+		return a, length, x.Fits("write", a, uint64(max(length, 1))) // without a length, check just the first byte
 	}
 
 	part, err := web.ParseContentRange(strings.Join(all, ", "))
 	if err == nil {
-		err = client.Fits(x, "write", a, 1)
+		err = x.Fits("write", a, 1)
 	}
 	if err != nil {
 		return 0, 0, err

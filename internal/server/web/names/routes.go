@@ -12,13 +12,6 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	Name(ctx context.Context, name string, a message.Addr) error
-	Unname(ctx context.Context, name string) error
-	NamesFrom(ctx context.Context, from string, limit int) (names []message.Name, next string, err error)
-}
-
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
 	return web.Feature{
@@ -110,7 +103,7 @@ func listNames(c *web.Call) error {
 func namePage(c *web.Call, from string, limit int) ([]message.Name, string, error) {
 	ctx, cancel := c.Context()
 	defer cancel()
-	return web.HeapOf[Heap](c).NamesFrom(ctx, from, limit)
+	return c.Heap().NamesFrom(ctx, from, limit)
 }
 
 // streamNames sends a page and all that follow it as one nameList, and holds only one page in memory.
@@ -161,8 +154,8 @@ func decodeTarget(d *web.Decoder) message.Addr {
 	return d.Resolve(word)
 }
 
-func setName(ctx context.Context, c *web.Call, h Heap, a message.Addr) (message.Name, error) {
+func setName(ctx context.Context, c *web.Call, h web.Heap, a message.Addr) (message.Name, error) {
 	return message.Name{Name: c.Vars[0], Address: a}, h.Name(ctx, c.Vars[0], a)
 }
 
-func dropName(ctx context.Context, c *web.Call, h Heap) error { return h.Unname(ctx, c.Vars[0]) }
+func dropName(ctx context.Context, c *web.Call, h web.Heap) error { return h.Unname(ctx, c.Vars[0]) }

@@ -117,7 +117,7 @@ func faultRoutes() []web.Route {
 	}
 }
 
-func listFaults(ctx context.Context, c *web.Call, _ Heap, _ web.None) (faultList, error) {
+func listFaults(ctx context.Context, c *web.Call, _ web.Heap, _ web.None) (faultList, error) {
 	all, err := c.Config().Control.Faults(ctx)
 	return faultList{web.NonNil(all)}, err
 }
@@ -133,7 +133,7 @@ func decodeFault(d *web.Decoder) faultRequest {
 	return in
 }
 
-func beginFault(ctx context.Context, c *web.Call, _ Heap, in faultRequest) (client.Fault, error) {
+func beginFault(ctx context.Context, c *web.Call, _ web.Heap, in faultRequest) (client.Fault, error) {
 	return c.Config().Control.Fault(ctx, in.fault, in.duration)
 }
 
@@ -161,7 +161,7 @@ func decodeHeal(d *web.Decoder) (id string) {
 	return id
 }
 
-func heal(ctx context.Context, c *web.Call, _ Heap, id string) (healedList, error) {
+func heal(ctx context.Context, c *web.Call, _ web.Heap, id string) (healedList, error) {
 	ended, err := c.Config().Control.Heal(ctx, id)
 	return healedList{web.NonNil(ended)}, err
 }
@@ -178,7 +178,7 @@ func decodeCorrupt(d *web.Decoder) corruptRequest {
 	return in
 }
 
-func corrupt(ctx context.Context, c *web.Call, _ Heap, in corruptRequest) (corruptResult, error) {
+func corrupt(ctx context.Context, c *web.Call, _ web.Heap, in corruptRequest) (corruptResult, error) {
 	x, err := c.Config().Control.Corrupt(ctx, in.node, in.seed)
 	return corruptResult{in.node, x.Seed, web.NonNil(x.Flips), x.Memory}, err
 }

@@ -1,21 +1,10 @@
 package nodes
 
 import (
-	"context"
 	"slices"
 
-	"dmalloc/client"
-	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/server/web"
-	"dmalloc/message"
 )
-
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	// Failover calls down to stop a node, returns its error if any, and waits until the node's companies have new leaders.
-	Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (client.Failover, error)
-	Status(ctx context.Context) (health.Report, error)
-}
 
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {

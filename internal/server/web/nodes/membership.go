@@ -61,7 +61,7 @@ func decodeHost(d *web.Decoder) string {
 }
 
 // addNode asks the launcher, which is Config().Control, to start a node.
-func addNode(ctx context.Context, c *web.Call, _ Heap, host string) (n client.Node, err error) {
+func addNode(ctx context.Context, c *web.Call, _ web.Heap, host string) (n client.Node, err error) {
 	err = whileAvailable(ctx, c, message.NoNode, func(ctx context.Context) (err error) {
 		n, err = c.Config().Control.AddNode(ctx, host, func(string) {}) // HTTP has nowhere to show progress
 		return err
@@ -71,7 +71,7 @@ func addNode(ctx context.Context, c *web.Call, _ Heap, host string) (n client.No
 	return n, err
 }
 
-func removeNode(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (r client.Removal, err error) {
+func removeNode(ctx context.Context, c *web.Call, _ web.Heap, id message.NodeID) (r client.Removal, err error) {
 	err = whileAvailable(ctx, c, id, func(ctx context.Context) (err error) {
 		r, err = c.Config().Control.RemoveNode(ctx, id, func(string) {})
 		return err
@@ -82,7 +82,7 @@ func removeNode(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (r 
 // whileAvailable runs a change of membership, which may take long because it copies data. It stops waiting if the change cannot
 // make progress because the directory or a company of node id is unavailable. id is NoNode for a node that is being added.
 func whileAvailable(ctx context.Context, c *web.Call, id message.NodeID, change func(context.Context) error) error {
-	cluster, _, err := web.ViewOf[Heap](c) // a client that sees the whole cluster, even during an injected partition
+	cluster, _, err := c.View() // a client that sees the whole cluster, even during an injected partition
 	if err != nil {
 		return err
 	}

@@ -93,7 +93,7 @@ func decodeStartMonkey(d *web.Decoder) message.MonkeyRequest {
 }
 
 // controlMonkey serves all three routes, by passing the decoded request to the launcher.
-func controlMonkey(ctx context.Context, c *web.Call, _ Heap, q message.MonkeyRequest) (message.Monkey, error) {
+func controlMonkey(ctx context.Context, c *web.Call, _ web.Heap, q message.MonkeyRequest) (message.Monkey, error) {
 	launcher, ok := c.Config().Control.(monkeyLauncher)
 	if !ok {
 		return message.Monkey{}, message.Errorf(message.Unsupported,

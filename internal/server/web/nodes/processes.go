@@ -178,7 +178,7 @@ func decodeStop(d *web.Decoder, in stopRequest) stopRequest {
 }
 
 // stopNode takes a node down, schedules its return, and waits for the failover.
-func stopNode(ctx context.Context, c *web.Call, h Heap, in stopRequest) (stopResult, error) {
+func stopNode(ctx context.Context, c *web.Call, h web.Heap, in stopRequest) (stopResult, error) {
 	begin := time.Now()
 	takeDown := func(ctx context.Context) error {
 		if err := in.stop(c.Config().Control, ctx, in.node); err != nil {
@@ -198,13 +198,13 @@ func stopNode(ctx context.Context, c *web.Call, h Heap, in stopRequest) (stopRes
 	return stopResult{nodeResult{in.node, time.Since(begin).Milliseconds()}, failover}, err
 }
 
-func resume(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (startResult, error) {
+func resume(ctx context.Context, c *web.Call, _ web.Heap, id message.NodeID) (startResult, error) {
 	begin := time.Now()
 	err := c.Config().Control.Resume(ctx, id)
 	return startResult{nodeResult: nodeResult{id, time.Since(begin).Milliseconds()}}, err
 }
 
-func revive(ctx context.Context, c *web.Call, h Heap, id message.NodeID) (r startResult, _ error) {
+func revive(ctx context.Context, c *web.Call, h web.Heap, id message.NodeID) (r startResult, _ error) {
 	begin := time.Now()
 	const wipe = false                                                                // the node keeps its data directory
 	if err := c.Config().Control.Revive(ctx, id, wipe, func(string) {}); err != nil { // HTTP has nowhere to show progress

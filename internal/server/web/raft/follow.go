@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/server/web"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -25,7 +26,7 @@ const (
 
 // follower collects the events and logs of a company for one stream. It has nothing to do with a Raft follower.
 type follower struct {
-	heap    Heap
+	heap    web.Heap
 	company message.CompanyID
 	beganMS float64 // when the stream began; earlier events are dropped
 	tasks   sync.WaitGroup
@@ -39,7 +40,7 @@ type follower struct {
 func millis(t time.Time) float64 { return float64(t.UnixMicro()) / 1000 }
 
 // follow passes frames to send until ctx ends or send fails.
-func follow(ctx context.Context, h Heap, company message.CompanyID, election time.Duration, send func(frame) error) error {
+func follow(ctx context.Context, h web.Heap, company message.CompanyID, election time.Duration, send func(frame) error) error {
 	f := &follower{heap: h, company: company, beganMS: millis(time.Now())}
 	ctx, cancel := context.WithCancel(ctx)
 	defer f.tasks.Wait()

@@ -11,12 +11,13 @@ import (
 
 	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )
 
 // scripted is a company on nodes 0 to 2. Node 1's clock is an hour ahead, and node 2 never answers.
 type scripted struct {
-	Heap
+	web.Heap
 	events map[message.NodeID][]trace.Event // by this clock
 }
 

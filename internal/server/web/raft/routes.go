@@ -7,22 +7,12 @@ import (
 	"strconv"
 	"time"
 
-	"dmalloc/internal/core/observe/raftlog"
-	"dmalloc/internal/core/stepping"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )
 
 // maxStreams limits the streams of a node. Each one polls all owners of its company.
 const maxStreams = 8
-
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	Directory(ctx context.Context) (*message.Directory, error)
-	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
-	StepRaft(ctx context.Context, company message.CompanyID, a stepping.Action) ([]stepping.Step, error)
-	Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error)
-}
 
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
@@ -67,7 +57,7 @@ func watchRoute() web.Route {
 
 // watchRaft streams frames until the caller disconnects, its timeout expires, or the server stops.
 func watchRaft(c *web.Call) error {
-	h, _, err := web.ViewOf[Heap](c)
+	h, _, err := c.View()
 	if err != nil {
 		return err
 	}

@@ -67,8 +67,8 @@ func decodeStep(d *web.Decoder) stepRequest {
 	return in
 }
 
-func step(ctx context.Context, c *web.Call, _ Heap, in stepRequest) (stepResult, error) {
-	h, _, err := web.ViewOf[Heap](c)
+func step(ctx context.Context, c *web.Call, _ web.Heap, in stepRequest) (stepResult, error) {
+	h, _, err := c.View()
 	if err != nil {
 		return stepResult{}, err
 	}

@@ -10,12 +10,6 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	Receipt(ctx context.Context, of client.LeafID) (client.Receipt, error)
-	Keys(ctx context.Context) ([]byte, error) // a file of keys
-}
-
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
 	return web.Feature{
@@ -67,9 +61,9 @@ func decodeReceiptID(d *web.Decoder) client.LeafID {
 	return id
 }
 
-func getReceipt(ctx context.Context, _ *web.Call, h Heap, id client.LeafID) ([]byte, error) {
+func getReceipt(ctx context.Context, _ *web.Call, h web.Heap, id client.LeafID) ([]byte, error) {
 	x, err := h.Receipt(ctx, id)
 	return x.File, err
 }
 
-func getKeys(ctx context.Context, _ *web.Call, h Heap) ([]byte, error) { return h.Keys(ctx) }
+func getKeys(ctx context.Context, _ *web.Call, h web.Heap) ([]byte, error) { return h.Keys(ctx) }

@@ -20,21 +20,6 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	ReadRegister(ctx context.Context, address uint64) (client.Register, error) // NotWritten if it was never written
-	// WriteRegister writes up to message.MaxData bytes.
-	WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error)
-	// RegisterAt returns one node's local copy. It also fails with NotWritten if the node is not a replica.
-	RegisterAt(ctx context.Context, node message.NodeID, address uint64) (client.Register, error)
-	// ListRegisters lists up to limit of a node's registers in order, starting at from. A shorter result is the last.
-	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
-	RegisterPlace(ctx context.Context, address uint64) (client.RegisterPlace, error)
-	RegisterMembers(ctx context.Context) (message.Registers, error)
-	// SpreadRegisters moves the registers to exactly these nodes, and returns when the move is complete.
-	SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error
-}
-
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
 	return web.Feature{
@@ -217,7 +202,7 @@ func decodeRegister(d *web.Decoder) uint64 {
 	return uint64(a)
 }
 
-func readRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (register, error) {
+func readRegister(ctx context.Context, c *web.Call, h web.Heap, address uint64) (register, error) {
 	got, err := h.ReadRegister(ctx, address)
 	if err != nil {
 		return register{}, err
@@ -283,13 +268,13 @@ func decodeWrite(d *web.Decoder) client.Register {
 	return in
 }
 
-func writeRegister(ctx context.Context, _ *web.Call, h Heap, in client.Register) (registerWriteResult, error) {
+func writeRegister(ctx context.Context, _ *web.Call, h web.Heap, in client.Register) (registerWriteResult, error) {
 	tag, err := h.WriteRegister(ctx, in.Address, in.Value)
 	return registerWriteResult{Address: in.Address, Tag: tag, Text: in.Address}, err
 }
 
 // storedRegister returns this node's own copy of a register, which may be stale, because no quorum is asked.
-func storedRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (register, error) {
+func storedRegister(ctx context.Context, c *web.Call, h web.Heap, address uint64) (register, error) {
 	got, err := h.RegisterAt(ctx, c.Config().Node, address)
 	if err == nil {
 		return describeRegister(c, got)
@@ -334,7 +319,7 @@ func decodeList(d *web.Decoder) listRequest {
 	return listRequest{message.NodeID(node), uint64(from), limit}
 }
 
-func listRegisters(ctx context.Context, _ *web.Call, h Heap, in listRequest) (registerPage, error) {
+func listRegisters(ctx context.Context, _ *web.Call, h web.Heap, in listRequest) (registerPage, error) {
 	fetch := min(in.limit+1, web.MaxPage) // one more shows whether there is a next page
 	rows, err := h.ListRegisters(ctx, in.node, in.from, int(fetch))
 	out := registerPage{Node: in.node, Registers: []registerRow{}}
@@ -354,13 +339,13 @@ func listRegisters(ctx context.Context, _ *web.Call, h Heap, in listRequest) (re
 	return out, err
 }
 
-func getPlacement(ctx context.Context, _ *web.Call, h Heap, address uint64) (registerPlace, error) {
+func getPlacement(ctx context.Context, _ *web.Call, h web.Heap, address uint64) (registerPlace, error) {
 	place, err := h.RegisterPlace(ctx, address)
 	place.Nodes = web.NonNil(place.Nodes)
 	return registerPlace{place, place.Address}, err
 }
 
-func getMembers(ctx context.Context, _ *web.Call, h Heap) (message.Registers, error) {
+func getMembers(ctx context.Context, _ *web.Call, h web.Heap) (message.Registers, error) {
 	all, err := h.RegisterMembers(ctx)
 	all.Members = web.NonNil(all.Members)
 	return all, err
@@ -370,7 +355,7 @@ func decodeMembers(d *web.Decoder) []message.NodeID {
 	return web.DecodeField(d, "nodes", (*input.Field).Nodes)
 }
 
-func setMembers(ctx context.Context, c *web.Call, h Heap, nodes []message.NodeID) (moveResult, error) {
+func setMembers(ctx context.Context, c *web.Call, h web.Heap, nodes []message.NodeID) (moveResult, error) {
 	begin := time.Now()
 	err := h.SpreadRegisters(ctx, nodes, func(string) {}) // HTTP has nowhere to show progress
 	if err != nil {

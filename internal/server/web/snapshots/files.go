@@ -69,7 +69,7 @@ func saveSnapshot(c *web.Call) error {
 	if err := c.Reserve(message.MaxData); err != nil { // memory for one piece of the file
 		return err
 	}
-	_, err = web.HeapOf[Heap](c).SaveSnapshot(ctx, fileWriter{c, id}, id, since, nil) // nil: no progress reports
+	_, err = c.Heap().SaveSnapshot(ctx, fileWriter{c, id}, id, since, nil) // nil: no progress reports
 	return err
 }
 
@@ -86,7 +86,7 @@ func loadSnapshot(c *web.Call) error {
 		return err
 	}
 
-	heap, err := web.Bind[Heap](c) // applies the request's Idempotency-Key, if it has one
+	heap, err := c.Bind() // applies the request's Idempotency-Key, if it has one
 	if err != nil {
 		return err
 	}

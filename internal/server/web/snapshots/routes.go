@@ -197,7 +197,7 @@ func milliseconds(us int64) int64 { return (us + 999) / 1000 }
 // formatTime formats a Unix time in milliseconds as RFC 3339, in UTC.
 func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
-func listSnapshots(ctx context.Context, _ *web.Call, h Heap) (snapshotList, error) {
+func listSnapshots(ctx context.Context, _ *web.Call, h web.Heap) (snapshotList, error) {
 	all, err := h.KeptSnapshots(ctx)
 	if err != nil {
 		return snapshotList{}, err
@@ -215,7 +215,7 @@ func decodeNote(d *web.Decoder) string {
 	return d.Text("note")
 }
 
-func takeSnapshot(ctx context.Context, _ *web.Call, h Heap, note string) (snapshotResult, error) {
+func takeSnapshot(ctx context.Context, _ *web.Call, h web.Heap, note string) (snapshotResult, error) {
 	x, err := h.Snap(ctx, note)
 	return snapshotResult{
 		ID:          x.ID,
@@ -234,12 +234,12 @@ func takeSnapshot(ctx context.Context, _ *web.Call, h Heap, note string) (snapsh
 // the same Idempotency-Key gets the same snapshot, even if "last" has changed.
 func snapshotID(ctx context.Context, c *web.Call) (string, error) {
 	return web.Pin(ctx, c, "snapshot", func() (string, error) {
-		x, err := web.HeapOf[Heap](c).FindSnapshot(ctx, c.Vars[0])
+		x, err := c.Heap().FindSnapshot(ctx, c.Vars[0])
 		return x.ID, err
 	})
 }
 
-func getSnapshot(ctx context.Context, c *web.Call, h Heap) (client.KeptSnapshot, error) {
+func getSnapshot(ctx context.Context, c *web.Call, h web.Heap) (client.KeptSnapshot, error) {
 	id, err := snapshotID(ctx, c)
 	if err != nil {
 		return client.KeptSnapshot{}, err
@@ -256,7 +256,7 @@ func getSnapshot(ctx context.Context, c *web.Call, h Heap) (client.KeptSnapshot,
 	return client.KeptSnapshot{}, message.Errorf(message.Missing, "snapshot %s was removed", id)
 }
 
-func dropSnapshot(ctx context.Context, c *web.Call, h Heap) error {
+func dropSnapshot(ctx context.Context, c *web.Call, h web.Heap) error {
 	id, err := snapshotID(ctx, c)
 	if err != nil {
 		return err
@@ -264,7 +264,7 @@ func dropSnapshot(ctx context.Context, c *web.Call, h Heap) error {
 	return h.DropSnapshot(ctx, id)
 }
 
-func restore(ctx context.Context, c *web.Call, h Heap, _ web.None) (restoreResult, error) {
+func restore(ctx context.Context, c *web.Call, h web.Heap, _ web.None) (restoreResult, error) {
 	id, err := snapshotID(ctx, c)
 	if err != nil {
 		return restoreResult{}, err
@@ -292,7 +292,7 @@ func decodeSchedule(d *web.Decoder) message.Schedule {
 	return s
 }
 
-func setSchedule(ctx context.Context, _ *web.Call, h Heap, s message.Schedule) (message.Schedule, error) {
+func setSchedule(ctx context.Context, _ *web.Call, h web.Heap, s message.Schedule) (message.Schedule, error) {
 	return s, h.Schedule(ctx, s)
 }
 
@@ -303,7 +303,7 @@ func openAt(ctx context.Context, c *web.Call) (p *client.Past, a message.Addr, e
 	if err != nil {
 		return nil, 0, err
 	}
-	if p, err = web.HeapOf[Heap](c).Past(ctx, id); err != nil {
+	if p, err = c.Heap().Past(ctx, id); err != nil {
 		return nil, 0, err
 	}
 
@@ -340,7 +340,7 @@ func readSnapshot(c *web.Call) error {
 			return message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the size must be at least 1 byte", a)
 		}
 	}
-	if err := client.Fits(x, "read", a, size); err != nil {
+	if err := x.Fits("read", a, size); err != nil {
 		return err
 	}
 

@@ -1,23 +1,6 @@
 package status
 
-import (
-	"context"
-
-	"dmalloc/client"
-	"dmalloc/internal/core/observe/health"
-	"dmalloc/internal/server/web"
-)
-
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	Nodes(ctx context.Context) ([]client.Node, error)
-	// Status asks every node directly and needs no quorum; an error only means that ctx ended.
-	Status(ctx context.Context) (health.Report, error)
-	// Picture is like Status, with more detail.
-	Picture(ctx context.Context) (client.Picture, error)
-	// WatchPicture calls show immediately and after each change, from one goroutine, until ctx ends.
-	WatchPicture(ctx context.Context, show func(client.Picture)) error
-}
+import "dmalloc/internal/server/web"
 
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {

@@ -75,7 +75,7 @@ func statusRoutes(p *broadcasters) []web.Route {
 	}
 }
 
-func listNodes(ctx context.Context, _ *web.Call, h Heap) (nodeList, error) {
+func listNodes(ctx context.Context, _ *web.Call, h web.Heap) (nodeList, error) {
 	all, err := h.Nodes(ctx)
 	all = web.NonNil(all)
 	for i := range all {
@@ -87,16 +87,16 @@ func listNodes(ctx context.Context, _ *web.Call, h Heap) (nodeList, error) {
 
 // clusterStatus responds with 200 even if the cluster is unhealthy, because the request itself has succeeded. Like getPicture, it
 // ignores the usual client, and uses the one that ViewOf selects for the request's view (see doc.go).
-func clusterStatus(ctx context.Context, c *web.Call, _ Heap) (health.Report, error) {
-	h, _, err := web.ViewOf[Heap](c)
+func clusterStatus(ctx context.Context, c *web.Call, _ web.Heap) (health.Report, error) {
+	h, _, err := c.View()
 	if err != nil {
 		return health.Report{}, err
 	}
 	return h.Status(ctx)
 }
 
-func getPicture(ctx context.Context, c *web.Call, _ Heap) (client.Picture, error) {
-	h, _, err := web.ViewOf[Heap](c)
+func getPicture(ctx context.Context, c *web.Call, _ web.Heap) (client.Picture, error) {
+	h, _, err := c.View()
 	if err != nil {
 		return client.Picture{}, err
 	}

@@ -59,7 +59,7 @@ type watch struct {
 
 // join adds a viewer, and starts a watch if none is running. The caller must call leave afterward. report receives internal
 // errors.
-func (p *broadcaster) join(h Heap, report func(error, []byte)) (*watch, error) {
+func (p *broadcaster) join(h web.Heap, report func(error, []byte)) (*watch, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -109,7 +109,7 @@ func (p *broadcaster) open() int {
 }
 
 // run publishes the heap's pictures until the watch ends. It recovers from a panic, as the server does for a handler (WEB6).
-func (p *broadcaster) run(w *watch, h Heap, report func(error, []byte)) {
+func (p *broadcaster) run(w *watch, h web.Heap, report func(error, []byte)) {
 	defer w.end()
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -209,7 +209,7 @@ var pictureStreamSchema = web.StreamSchema{Name: "ClusterViewEvent", Payloads: m
 // watchPicture sends the whole picture first, and then its changes. A viewer that has missed more changes than are kept gets
 // the whole picture again.
 func (b *broadcasters) watchPicture(c *web.Call) error {
-	h, nodeView, err := web.ViewOf[Heap](c)
+	h, nodeView, err := c.View()
 	if err != nil {
 		return err
 	}

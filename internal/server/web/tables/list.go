@@ -95,7 +95,7 @@ func listKeys(c *web.Call) error {
 func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
 	ctx, cancel := c.Context()
 	defer cancel()
-	rows, next, err := web.HeapOf[Heap](c).TableScan(ctx, c.Vars[0], q)
+	rows, next, err := c.Heap().TableScan(ctx, c.Vars[0], q)
 	if err != nil {
 		return 0, err
 	}
@@ -119,7 +119,7 @@ func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
 func countKeys(c *web.Call, prefix string) error {
 	ctx, cancel := c.LongContext() // the timeout applies to each step, because the work grows with the table
 	defer cancel()
-	n, err := web.HeapOf[Heap](c).TableCount(ctx, c.Vars[0], prefix)
+	n, err := c.Heap().TableCount(ctx, c.Vars[0], prefix)
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func countKeys(c *web.Call, prefix string) error {
 
 func decodePrefix(d *web.Decoder) string { return d.Text("prefix") }
 
-func removePrefix(ctx context.Context, c *web.Call, h Heap, prefix string) (removedKeys, error) {
+func removePrefix(ctx context.Context, c *web.Call, h web.Heap, prefix string) (removedKeys, error) {
 	n, err := h.TableRemovePrefix(ctx, c.Vars[0], prefix)
 	return removedKeys{n}, err
 }

@@ -173,7 +173,7 @@ func tableRoutes() []web.Route {
 	}
 }
 
-func listTables(ctx context.Context, _ *web.Call, h Heap) (tableList, error) {
+func listTables(ctx context.Context, _ *web.Call, h web.Heap) (tableList, error) {
 	all, err := h.Tables(ctx)
 	return tableList{message.Placed(all)}, err
 }
@@ -188,11 +188,13 @@ func decodeTable(d *web.Decoder) message.Table {
 	return t
 }
 
-func makeTable(ctx context.Context, _ *web.Call, h Heap, t message.Table) (message.Table, error) {
+func makeTable(ctx context.Context, _ *web.Call, h web.Heap, t message.Table) (message.Table, error) {
 	return h.MakeTable(ctx, t)
 }
 
-func dropTable(ctx context.Context, c *web.Call, h Heap) error { return h.DropTable(ctx, c.Vars[0]) }
+func dropTable(ctx context.Context, c *web.Call, h web.Heap) error {
+	return h.DropTable(ctx, c.Vars[0])
+}
 
 // etag returns the ETag of a value, which is its version in quotes.
 func etag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
@@ -262,7 +264,7 @@ func sendValue(c *web.Call) (need int, err error) {
 		return c.W.Write(p)
 	}
 
-	_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], begin, writerFunc(write))
+	_, err = c.Heap().TableSend(ctx, c.Vars[0], c.Vars[1], begin, writerFunc(write))
 	switch {
 	case !wantsBody: // err is at most the errSkipValue that write has returned
 		return 0, refused
@@ -301,7 +303,7 @@ func changeValue(ctx context.Context, c *web.Call, apply func(ctx context.Contex
 func readResource(ctx context.Context, c *web.Call) (r web.Resource, err error) {
 	skip := writerFunc(func([]byte) (int, error) { return 0, errSkipValue })
 	begin := func(row client.TableRow) { r = valueResource(row) }
-	_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], begin, skip)
+	_, err = c.Heap().TableSend(ctx, c.Vars[0], c.Vars[1], begin, skip)
 	if errors.Is(err, errSkipValue) {
 		err = nil
 	}
@@ -324,7 +326,7 @@ func putValue(c *web.Call) error {
 		}
 		arguments = append(arguments, ttl)
 	}
-	heap, err := web.Bind[Heap](c, arguments...)
+	heap, err := c.Bind(arguments...)
 	if err != nil {
 		return err
 	}
@@ -381,7 +383,7 @@ func decodeRemove(d *web.Decoder) web.None {
 	return web.None{}
 }
 
-func removeKey(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
+func removeKey(ctx context.Context, c *web.Call, h web.Heap, _ web.None) (web.None, error) {
 	return web.None{}, changeValue(ctx, c, func(ctx context.Context, ifVersion uint64) error {
 		return h.TableRemove(ctx, c.Vars[0], c.Vars[1], ifVersion)
 	})

@@ -111,7 +111,7 @@ func exportTable(c *web.Call) error {
 	})
 
 	o := client.ExportOptions{Format: c.Query.Get("format"), Timeout: 2 * web.DefaultTimeout, Begin: sendHeader}
-	_, err := web.HeapOf[Heap](c).ExportTable(ctx, c.Vars[0], body, o)
+	_, err := c.Heap().ExportTable(ctx, c.Vars[0], body, o)
 	if errors.Is(err, errHeadersOnly) {
 		return nil
 	}
@@ -122,11 +122,11 @@ func exportTable(c *web.Call) error {
 func openSnapshot(ctx context.Context, c *web.Call, id string) (*client.Past, error) {
 	lookup, cancel := context.WithTimeout(ctx, web.DefaultTimeout)
 	defer cancel()
-	x, err := web.HeapOf[Heap](c).FindSnapshot(lookup, id)
+	x, err := c.Heap().FindSnapshot(lookup, id)
 	if err != nil {
 		return nil, err
 	}
-	return web.HeapOf[Heap](c).Past(ctx, x.ID)
+	return c.Heap().Past(ctx, x.ID)
 }
 
 // spellOptions rewrites an error or a note so that it refers to the options of an import as query parameters.
@@ -172,7 +172,7 @@ func importTable(c *web.Call) error {
 	if strings.Join(newer, "") != "" {
 		identity = append(identity, newer)
 	}
-	heap, err := web.Bind[Heap](c, identity...)
+	heap, err := c.Bind(identity...)
 	if err != nil {
 		return err
 	}

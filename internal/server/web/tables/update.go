@@ -76,7 +76,7 @@ func decodeIncrement(d *web.Decoder) increment {
 	return increment{delta, ttl}
 }
 
-func incrementKey(ctx context.Context, c *web.Call, h Heap, x increment) (client.TableCounter, error) {
+func incrementKey(ctx context.Context, c *web.Call, h web.Heap, x increment) (client.TableCounter, error) {
 	var counter client.TableCounter
 	err := c.OnBasis(ctx, c.Vars[:1], func(ctx context.Context) (err error) {
 		counter, err = h.TableIncrement(ctx, c.Vars[0], c.Vars[1], x.delta, x.ttl)
@@ -94,13 +94,13 @@ func decodeExpire(d *web.Decoder) time.Duration {
 }
 
 // expireKey sets a key's TTL. changeValue turns the request's conditional headers into the version that the key must have.
-func expireKey(ctx context.Context, c *web.Call, h Heap, ttl time.Duration) (web.None, error) {
+func expireKey(ctx context.Context, c *web.Call, h web.Heap, ttl time.Duration) (web.None, error) {
 	return web.None{}, changeValue(ctx, c, func(ctx context.Context, ifVersion uint64) error {
 		return h.TableExpire(ctx, c.Vars[0], c.Vars[1], ifVersion, ttl)
 	})
 }
 
-func persistKey(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
+func persistKey(ctx context.Context, c *web.Call, h web.Heap, _ web.None) (web.None, error) {
 	return web.None{}, changeValue(ctx, c, func(ctx context.Context, ifVersion uint64) error {
 		return h.TablePersist(ctx, c.Vars[0], c.Vars[1], ifVersion)
 	})

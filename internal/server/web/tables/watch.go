@@ -10,15 +10,6 @@ import (
 	"dmalloc/message"
 )
 
-// TableWatch is implemented by the result of client.Heap.OpenTableWatch. It is an alias, so that the stub in the tests of package web
-// can return it without an import cycle.
-type TableWatch = interface {
-	News() <-chan struct{}                                     // signaled when Next may have an event
-	Next(ctx context.Context) (client.TableEvent, bool, error) // false means that no event is ready
-	Position() string                                          // where a new watch can resume; sent as the event ID
-	Close()
-}
-
 var (
 	watchParam = web.Param{
 		Name: web.WatchParameter,
@@ -69,7 +60,7 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 
 	// Only the opening of the watch has the usual timeout.
 	opening, cancel := context.WithTimeout(c.R.Context(), web.DefaultTimeout)
-	w, err := web.HeapOf[Heap](c).WatchKeys(opening, c.Vars[0], o)
+	w, err := c.Heap().WatchKeys(opening, c.Vars[0], o)
 	cancel()
 	if err != nil {
 		return err
@@ -103,7 +94,7 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 }
 
 // relayKeyEvents sends the events of a watch until ctx ends. It then tells the client from which position to resume.
-func relayKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatch) error {
+func relayKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w web.TableWatch) error {
 	for ctx.Err() == nil {
 		sent, open, err := sendKeyEvents(ctx, c, s, w)
 		if !open {
@@ -141,7 +132,7 @@ func relayKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatc
 }
 
 // sendKeyEvents sends a batch of the events that are ready, and reports whether the stream continues.
-func sendKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatch) (sent int, open bool, err error) {
+func sendKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w web.TableWatch) (sent int, open bool, err error) {
 	for ; sent < eventsPerFlush; sent++ {
 		e, ok, err := w.Next(ctx)
 		if err != nil && ctx.Err() == nil { // the status has been sent, so the error becomes the last event

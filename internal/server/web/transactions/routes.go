@@ -15,12 +15,6 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what these routes need of the node's client.
-type Heap interface {
-	// Transact applies all changes atomically if all checks hold. Otherwise the error is a *client.FailedCheck.
-	Transact(ctx context.Context, t client.Transaction) (client.Committed, []client.TxResult, error)
-}
-
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
 	return web.Feature{
@@ -240,7 +234,7 @@ func decodeTransaction(d *web.Decoder) client.Transaction {
 	return p.Transaction
 }
 
-func transact(ctx context.Context, c *web.Call, h Heap, t client.Transaction) (out transactionResult, err error) {
+func transact(ctx context.Context, c *web.Call, h web.Heap, t client.Transaction) (out transactionResult, err error) {
 	err = c.OnBasis(ctx, tablesOf(t), func(ctx context.Context) error {
 		done, results, err := h.Transact(ctx, t)
 		out = transactionResult{done.Changes, web.NonNil(done.Companies), web.NonNil(results)}

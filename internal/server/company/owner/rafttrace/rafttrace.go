@@ -1,12 +1,11 @@
 package rafttrace
 
 import (
-	"sync"
-
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/observe/trace"
 	"dmalloc/internal/server/observe/recorder"
+	"dmalloc/internal/sys/syncmap"
 	"dmalloc/message"
 )
 
@@ -50,7 +49,7 @@ type Tracer struct {
 	// votes maps a shard to the replica that has this node's vote, or to 0. Saving writes it, and Describe reads it to say who
 	// has got the vote that a reply refuses. It is current while the recorder is on, because Raft saves a vote before it sends
 	// the reply.
-	votes sync.Map
+	votes syncmap.Map
 }
 
 // Messages records Raft messages between this node and a peer.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/jobs"
 	"dmalloc/internal/command/byname"
 	"dmalloc/internal/server/programs/job"
 	"dmalloc/internal/server/service"
@@ -112,7 +113,7 @@ func (s *Dispatcher) validateModule(ctx context.Context, data []byte) error {
 	}
 
 	s.leftovers.spare(j) // keep the module's pieces from being removed as garbage in the meantime (DISPATCH3)
-	module, err := s.host.Heap().JobModule(ctx, j)
+	module, err := jobs.Module(ctx, s.host.Heap().JobClient, j)
 	if err != nil {
 		return err
 	}
@@ -274,7 +275,7 @@ func (s *Dispatcher) forward(
 	if deadline, ok := ctx.Deadline(); ok {
 		m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1)) // the timeout; 0 would mean the default
 	}
-	a, err := s.host.Heap().Ask(ctx, to, m) // resends, which is safe until the job may write
+	a, err := s.host.Heap().RPC.AskNode(ctx, to, m) // resends, which is safe until the job may write
 	if a != nil {
 		err = nil // refusals are handled below
 	}
@@ -338,13 +339,13 @@ func (s *Dispatcher) runLocally(
 ) (_ message.JobResult, begun bool, _ error) {
 	var module job.Module
 	if !job.Builtin(q.Job) {
-		j, err := s.host.Heap().FindJob(ctx, q.Job)
+		j, err := jobs.Find(ctx, s.host.Heap().JobClient, q.Job)
 		if err != nil {
 			return message.JobResult{}, false, err
 		}
 		module = func(ctx context.Context) (string, []byte, error) {
 			begun = true // the Runner calls this once the job has left the queue
-			bytes, err := s.modules.get(j.SHA256, func() ([]byte, error) { return s.host.Heap().JobModule(ctx, j) })
+			bytes, err := s.modules.get(j.SHA256, func() ([]byte, error) { return jobs.Module(ctx, s.host.Heap().JobClient, j) })
 			return j.SHA256, bytes, err
 		}
 	}

@@ -88,7 +88,7 @@ func (s *Dispatcher) collectOnce(ctx context.Context) error {
 		return nil
 	}
 
-	found, err := heap.UnlistedJobPieces(ctx, s.host.Directory()) // the cached directory, so that an idle cluster stays idle
+	found, err := jobs.UnlistedPieces(ctx, heap.JobClient, s.host.Directory()) // the cached directory, so that an idle cluster stays idle
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (s *Dispatcher) collectOnce(ctx context.Context) error {
 	}
 
 	// The cached directory may be stale, so spare the modules that the latest one lists.
-	d, err := heap.Decided(ctx)
+	d, err := heap.RPC.Decided(ctx)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (s *Dispatcher) collectOnce(ctx context.Context) error {
 		if !r.Leads() {
 			return nil
 		}
-		empty := func() error { return heap.EmptyJobPiece(ctx, id) }
+		empty := func() error { return jobs.EmptyPiece(ctx, heap.JobClient, id) }
 		if err := s.leftovers.remove(id, empty); err != nil {
 			return err
 		}

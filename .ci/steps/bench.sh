@@ -1,0 +1,3 @@
+# Runs all tests of the benchmark program, including the long ones, with the race detector.
+cd "$bench" || exit
+race_test ./...
