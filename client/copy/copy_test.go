@@ -529,3 +529,30 @@ func TestCopiesConvergeUnderFaults(t *testing.T) {
 		})
 	}
 }
+
+// forgetful is a hub that loses its replies to the first edits, and records the IDs of all.
+type forgetful struct {
+	*hub
+	ids []string
+}
+
+func (f *forgetful) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error) {
+	f.ids = append(f.ids, e.ID)
+	edited, err := f.hub.EditDocument(ctx, name, e, when)
+	if len(f.ids) < 3 {
+		return client.Edited{}, errCut
+	}
+	return edited, err
+}
+
+// The cluster recognizes a retry by the edit's ID. Under a new one, it would restore what others have removed meanwhile.
+func TestRetryKeepsTheEditID(t *testing.T) {
+	f := &forgetful{hub: newHub()}
+	c, _ := open(t, f)
+	add(t, c, list, "milk")
+	mustSync(t, c)
+	c.Close()
+	if len(f.ids) != 3 || len(slices.Compact(slices.Clone(f.ids))) != 1 {
+		t.Errorf("the attempts have the IDs %q, want one ID three times", f.ids)
+	}
+}

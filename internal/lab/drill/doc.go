@@ -25,6 +25,9 @@
 //   - A finding is a violation that a check has found. A stamp is a reading of the recorder's clock. Package history
 //     defines both.
 //
+// The workers are separate from package workload, because they find bugs that its few requests on each cell do not: a register read
+// that skips its write-back, and a cached write that is lost without a report. TestPlantedBugsFail plants both.
+//
 // The script (schedule.go, state.go, script.go)
 //
 //	DRILL1  A seed always generates the same steps, on every machine.

@@ -2,8 +2,11 @@ package matrix
 
 import (
 	"context"
+	"math/rand/v2"
+	"sync"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
@@ -43,14 +46,69 @@ func cacheWrites(r *run) {
 	for _, b := range blocks {
 		got := []byte{0}
 		r.await("read it", func(ctx context.Context) error { return reader.ReadAt(ctx, got, b.Address) })
-		r.await("sync it", func(ctx context.Context) error {
-			_, err := conn.Sync(ctx, b.Address)
-			if err == nil && got[0] == 0 {
-				r.fail(history.Lost, "a read missed the write at %s, but `sync` reports no loss", b.Address)
-			} else if message.CodeOf(err) == message.Fenced { // `sync` has reported a loss
-				return nil
+		if lost := reportsLoss(r, conn, b.Address); got[0] == 0 && !lost {
+			r.fail(history.Lost, "a read missed the write at %s, but `sync` reports no loss", b.Address)
+		}
+	}
+}
+
+// raceFills has a lease holder fetch each page of a block into its cache, while a client writes to that page through it. The holder's
+// own messages are delayed, so that the fill and the write overtake each other. A read after the write must see it.
+func raceFills(r *run) {
+	const pages = 48
+	id := r.running()[0]
+	conn := r.Dial(id)
+	var block message.Allocation
+	r.await("allocate", func(ctx context.Context) (err error) {
+		block, err = conn.Malloc(ctx, pages*message.PageSize)
+		return err
+	})
+	defer r.free(block.Address)
+
+	r.fault("node %s delays the messages of its cache", id)
+	r.calm()
+	const longestDelay = 20 * time.Millisecond
+	holder := r.Nodes[id].Heap()
+	holder.SetTrace(func(e client.Event) {
+		if m := e.Message; m != nil && m.Address >= block.Address-message.PageSize && m.Address < block.Address+pages*message.PageSize {
+			time.Sleep(rand.N(longestDelay))
+		}
+	})
+	defer holder.SetTrace(nil)
+
+	r.operate("lease the block", func(ctx context.Context) error {
+		_, err := conn.Lease(ctx, block.Address, "w", 20*time.Second)
+		return err
+	})
+	for page := range message.Addr(pages) {
+		at := block.Address + page*message.PageSize
+		got := []byte{0}
+		r.await("race a fill and a write", func(ctx context.Context) error {
+			var fill sync.WaitGroup
+			fill.Go(func() { _ = conn.ReadAt(ctx, []byte{0}, at) })
+			time.Sleep(rand.N(longestDelay))
+			_, err := conn.WriteAt(ctx, []byte{1}, at)
+			fill.Wait()
+			if err == nil {
+				err = conn.ReadAt(ctx, got, at)
 			}
 			return err
 		})
+		if got[0] != 1 && !reportsLoss(r, conn, at) {
+			r.fail(history.Stale, "a read through the holder missed the write at %s", at)
+		}
 	}
+}
+
+// reportsLoss reports whether `sync` says that cached writes to the block at an address were lost.
+func reportsLoss(r *run, conn *client.Conn, a message.Addr) (lost bool) {
+	r.await("sync it", func(ctx context.Context) error {
+		_, err := conn.Sync(ctx, a)
+		lost = message.CodeOf(err) == message.Fenced
+		if lost {
+			return nil
+		}
+		return err
+	})
+	return lost
 }

@@ -171,6 +171,7 @@ func rareOperations() []Operation {
 			family:  outages,
 			fits:    func(d *message.Directory) bool { return d.Settings.WriteBack },
 		},
+		{Name: "cache fills", perform: raceFills, nodes: 3},
 		{Name: "new address", perform: outage(changeAddress), nodes: 3, family: members},
 		{
 			Name:    "lie",
