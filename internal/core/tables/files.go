@@ -33,11 +33,7 @@ func (t *Type) Field(name string) *Type { return t.fields[name] }
 // ParseFileJSON reads one JSON value as strictly as FromJSON does. Numbers become json.Number.
 func ParseFileJSON(input []byte) (any, error) {
 	// Allow two more levels: one for the row around the value, and one for {"$bytes":…} in it. Import enforces the real limit.
-	v, err := decodeNested(input, maxNest+2)
-	if err != nil {
-		return nil, err
-	}
-	return v, checkSurrogates(input) // refuses half of a UTF-16 pair in an escape
+	return parseNested(input, maxNest+2)
 }
 
 // FileJSON writes a result of Export, or a part of it, as JSON.

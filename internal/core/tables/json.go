@@ -2,12 +2,13 @@ package tables
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
+	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"dmalloc/internal/core/text"
@@ -24,71 +25,43 @@ func (e loggedError) Unwrap() error { return e.error }
 
 // parseJSON reads one JSON value, with numbers as they were written. It refuses what encoding/json would silently
 // replace or drop: invalid UTF-8, unpaired surrogates and duplicate members. Its errors name line and column.
-func parseJSON(input []byte) (any, error) {
-	v, err := decodeJSON(input)
-	if err != nil {
-		return nil, err
-	}
-	return v, checkSurrogates(input)
+func parseJSON(input []byte) (any, error) { return parseNested(input, maxNest) }
+
+// parseNested is parseJSON for lists and objects that are nested up to depth.
+func parseNested(input []byte, depth int) (any, error) {
+	p := parser{input: input, depth: depth}
+	v, err := p.whole()
+	return v, cmp.Or(err, p.halfSurrogate)
 }
 
 // decodeJSON is parseJSON without the check for unpaired surrogates, which become U+FFFD.
-func decodeJSON(input []byte) (any, error) { return decodeNested(input, maxNest) }
+func decodeJSON(input []byte) (any, error) {
+	p := parser{input: input, depth: maxNest}
+	return p.whole()
+}
 
-// decodeNested is decodeJSON for lists and objects that are nested up to depth.
-func decodeNested(input []byte, depth int) (any, error) {
+// whole reads the input, which must be one value.
+func (p *parser) whole() (any, error) {
+	input := p.input
 	if !utf8.Valid(input) {
 		// CheckJSON describes the first mistake in a text, with its position.
 		return nil, loggedError{error: text.CheckJSON(input), logged: "the value is no JSON: it is not in UTF-8"}
 	}
 
-	p := parser{input: input}
-	v, err := p.value(depth)
-	if _, located := err.(loggedError); located { // the parser has described the mistake and its position
-		return v, err
+	err := jsonv2.Unmarshal(input, p, text.Lenient)
+	if err == nil {
+		return p.result, nil
 	}
-	if err == nil && p.atEnd() {
-		return v, nil
+	if located, ok := errors.AsType[loggedError](err); ok { // the parser has described the mistake and its position
+		return nil, located
 	}
 
-	// This is a syntax error, which the parser detects but does not describe. A text that begins with a letter probably lacks
-	// quotes.
+	// This is a syntax error. A text that begins with a letter probably lacks quotes.
 	err = text.CheckJSON(input)
 	if first, _ := utf8.DecodeRune(bytes.TrimSpace(input)); unicode.IsLetter(first) {
 		err = fmt.Errorf(`%w; text needs double quotes, as in "hello"`, err)
 	}
 	return nil, err
-}
-
-// checkSurrogates refuses an escaped surrogate without its other half. The text is valid JSON, so every backslash is in a string.
-func checkSurrogates(input []byte) error {
-	const size = len(`\u0000`)
-	// unit returns the UTF-16 code unit of the \u escape at an offset, or 0 if there is none.
-	unit := func(at int) rune {
-		if !bytes.HasPrefix(input[at:], []byte(`\u`)) {
-			return 0
-		}
-		n, _ := strconv.ParseUint(string(input[at+2:at+size]), 16, 16)
-		return rune(n)
-	}
-
-	for at := 0; ; {
-		i := bytes.IndexByte(input[at:], '\\')
-		if i < 0 {
-			return nil
-		}
-		at += i
-		switch r := unit(at); {
-		case !utf16.IsSurrogate(r):
-			at += 2 // skip the escaped character too, which may be a backslash
-		case utf16.DecodeRune(r, unit(at+size)) != utf8.RuneError: // a valid pair
-			at += 2 * size
-		default:
-			problem := fmt.Sprintf("%s is half of a surrogate pair, which UTF-8 cannot represent; "+
-				"send the whole character, or store binary data with the type `bytes`", input[at:at+size])
-			return text.ErrorAt(input, at, problem)
-		}
-	}
 }
 
 // mustJSON encodes v as JSON without HTML escaping. It panics if v cannot be encoded.

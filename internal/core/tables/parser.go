@@ -1,7 +1,9 @@
 package tables
 
 import (
+	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 
@@ -9,160 +11,119 @@ import (
 	"dmalloc/message"
 )
 
-// errSyntax is any syntax error. The caller gets a description from text.CheckJSON.
-var errSyntax = errors.New("invalid JSON")
-
-// parser is a recursive descent parser for JSON. It exists because reading the tokens with a json.Decoder would cost more than
-// the rest of a table put. It leaves string escapes and the syntax of numbers to encoding/json. The input must be valid UTF-8.
+// parser builds the Go value of a JSON text in valid UTF-8. Unlike json.Unmarshal, it limits the depth, and refuses duplicate members.
 type parser struct {
+	*jsontext.Decoder
 	input []byte
-	at    int // the offset of the next byte to read
+	copy  string // of input; strings and numbers are parts of it, which saves an allocation for each
+	depth int    // the limit
+
+	result        any
+	halfSurrogate error // describes the first unpaired surrogate, which has become U+FFFD
 }
 
-// atEnd skips white space, and reports whether nothing follows.
-func (p *parser) atEnd() bool {
-	for ; p.at < len(p.input); p.at++ {
-		if c := p.input[p.at]; c != ' ' && c != '\t' && c != '\r' && c != '\n' {
-			return false
-		}
-	}
-	return true
-}
-
-// take skips white space. If s is next, it skips s too, and returns true.
-func (p *parser) take(s string) bool {
-	if p.atEnd() || len(p.input)-p.at < len(s) || string(p.input[p.at:p.at+len(s)]) != s {
-		return false
-	}
-	p.at += len(s)
-	return true
+// UnmarshalJSONFrom lets json.Unmarshal lend the parser a decoder, which costs much less than a new one.
+func (p *parser) UnmarshalJSONFrom(d *jsontext.Decoder) (err error) {
+	p.Decoder = d
+	p.copy = string(p.input)
+	p.result, err = p.value(p.depth)
+	return err
 }
 
 // value reads any JSON value. depth is how many more levels of lists and objects are allowed.
 func (p *parser) value(depth int) (any, error) {
-	if p.atEnd() {
-		return nil, errSyntax
-	}
-	switch c := p.input[p.at]; {
-	case c == '"':
-		return p.text()
-	case c == '-' || ('0' <= c && c <= '9'):
-		return p.number()
-	case (c == '[' || c == '{') && depth == 0:
-		// A loggedError has two texts: one for users, and an older one that is replicated state and must not change (json.go).
+	kind := p.PeekKind()
+	switch {
+	case (kind == '[' || kind == '{') && depth == 0:
 		problem := fmt.Sprintf("lists and objects are nested more than %d deep; flatten the value", maxNest)
 		return nil, loggedError{
-			error:  text.ErrorAt(p.input, p.at, problem),
+			error:  text.ErrorAt(p.input, text.NextOffset(p.Decoder, p.input), problem),
 			logged: fmt.Sprintf("the value has more than %d lists and objects within each other", maxNest),
 		}
-	case p.take("["):
+	case kind == '[':
 		return p.list(depth)
-	case p.take("{"):
+	case kind == '{':
 		return p.object(depth)
-	case p.take("true"):
-		return true, nil
-	case p.take("false"):
-		return false, nil
-	case p.take("null"):
-		return nil, nil
 	}
-	return nil, errSyntax
+
+	literal, err := p.ReadValue()
+	switch {
+	case err != nil || kind == 'n':
+		return nil, err
+	case kind == '"':
+		return p.unquote(literal), nil
+	case kind == '0':
+		return json.Number(p.last(literal)), nil
+	}
+	return kind == 't', nil
 }
 
-// text reads the string whose opening quote is next.
-func (p *parser) text() (string, error) {
-	escaped := false
-	// JSON allows no control characters in a string, so one ends the loop with a syntax error.
-	for end := p.at + 1; end < len(p.input) && p.input[end] >= ' '; end++ {
-		switch p.input[end] {
-		case '\\':
-			escaped = true
-			end++ // skip the escaped character, which may be a quote
-		case '"':
-			quoted := p.input[p.at : end+1]
-			p.at = end + 1
-			if !escaped {
-				return string(quoted[1 : len(quoted)-1]), nil
-			}
-			var s string
-			err := json.Unmarshal(quoted, &s)
-			return s, err
-		}
+// start returns the offset of the value that was read last.
+func (p *parser) start(last []byte) int { return int(p.InputOffset()) - len(last) }
+
+// last returns the value that was read last as a string.
+func (p *parser) last(value []byte) string { return p.copy[p.start(value):p.InputOffset()] }
+
+// unquote decodes the string that was read last.
+func (p *parser) unquote(quoted []byte) string {
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return p.last(quoted)[1 : len(quoted)-1]
 	}
-	return "", errSyntax
+	s, err := jsontext.AppendUnquote(nil, quoted)
+	if err != nil && p.halfSurrogate == nil {
+		p.halfSurrogate = p.describeSurrogate(quoted)
+	}
+	return string(s)
 }
 
-// number reads the number that is next.
-func (p *parser) number() (any, error) {
-	start := p.at
-	onlyDigits := true
-scan:
-	for ; p.at < len(p.input); p.at++ {
-		switch c := p.input[p.at]; c {
-		case '-', '+', '.', 'e', 'E':
-			onlyDigits = false
-		default:
-			if c < '0' || c > '9' {
-				break scan
-			}
-		}
+// describeSurrogate returns the error for the string that was read last, which has an unpaired surrogate.
+func (p *parser) describeSurrogate(quoted []byte) error {
+	_, err := jsontext.NewDecoder(bytes.NewBuffer(quoted)).ReadValue()
+	syntax, ok := errors.AsType[*jsontext.SyntacticError](err)
+	if !ok {
+		return err
 	}
-
-	n := p.input[start:p.at]
-	plainInteger := onlyDigits && n[0] != '0' // certainly valid
-	if plainInteger || json.Valid(n) {
-		return json.Number(n), nil
-	}
-	return nil, errSyntax
+	at := int(syntax.ByteOffset)
+	escape := quoted[at:min(at+len(`\u0000`), len(quoted))]
+	return text.ErrorAt(p.input, p.start(quoted)+at, fmt.Sprintf("%s is half of a surrogate pair, which UTF-8 cannot represent; "+
+		"send the whole character, or store binary data with the type `bytes`", escape))
 }
 
-// list reads what follows the [ of a list.
 func (p *parser) list(depth int) (any, error) {
 	all := []any{}
-	for !p.take("]") {
-		if len(all) > 0 && !p.take(",") {
-			return nil, errSyntax
-		}
+	_, _ = p.ReadToken() // the bracket that the caller has seen
+	for p.PeekKind() != ']' {
 		v, err := p.value(depth - 1)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, v)
 	}
-	return all, nil
+	_, err := p.ReadToken()
+	return all, err
 }
 
-// object reads what follows the { of an object.
 func (p *parser) object(depth int) (any, error) {
 	all := map[string]any{}
-	for !p.take("}") {
-		if len(all) > 0 && !p.take(",") {
-			return nil, errSyntax
-		}
-		if p.atEnd() || p.input[p.at] != '"' {
-			return nil, errSyntax
-		}
-
-		at := p.at
-		name, err := p.text()
+	_, _ = p.ReadToken() // the brace that the caller has seen
+	for p.PeekKind() != '}' {
+		quoted, err := p.ReadValue()
 		if err != nil {
 			return nil, err
 		}
+		name := p.unquote(quoted)
 		if _, twice := all[name]; twice {
 			problem := fmt.Sprintf("the member %s appears twice; remove or rename one of the two", message.Quote(name))
 			return nil, loggedError{
-				error:  text.ErrorAt(p.input, at, problem),
+				error:  text.ErrorAt(p.input, p.start(quoted), problem),
 				logged: fmt.Sprintf("the value has the field %s twice", message.Quote(name)),
 			}
-		}
-
-		if !p.take(":") {
-			return nil, errSyntax
 		}
 		all[name], err = p.value(depth - 1)
 		if err != nil {
 			return nil, err
 		}
 	}
-	return all, nil
+	_, err := p.ReadToken()
+	return all, err
 }

@@ -3,6 +3,8 @@ package text
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"strings"
@@ -121,4 +123,24 @@ func UnmarshalJSON(b []byte, v any) error {
 		return ErrorAt(b, int(wrong.Offset)-1, fmt.Sprintf("%s cannot be a JSON %s", subject, wrong.Value))
 	}
 	return err
+}
+
+// Lenient are the options under which jsontext accepts what json.Valid accepts.
+var Lenient = jsonv2.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+
+// NewDecoder returns a decoder that reads b in place. It leaves duplicate names, invalid UTF-8 and unpaired surrogates to its caller.
+func NewDecoder(b []byte) *jsontext.Decoder { return jsontext.NewDecoder(bytes.NewBuffer(b), Lenient) }
+
+// Unquote decodes a valid JSON string. The result is part of s, unless s has escapes. With an error, an unpaired surrogate has
+// become U+FFFD.
+func Unquote(s []byte) ([]byte, error) {
+	if bytes.IndexByte(s, '\\') < 0 {
+		return s[1 : len(s)-1], nil
+	}
+	return jsontext.AppendUnquote(nil, s)
+}
+
+// NextOffset returns where the next token of d begins. b is its input.
+func NextOffset(d *jsontext.Decoder, b []byte) int {
+	return len(b) - len(bytes.TrimLeft(b[d.InputOffset():], " \t\r\n,:"))
 }

@@ -31,15 +31,10 @@ func TestSavedInEveryWay(t *testing.T) {
 			"utf-8 with a mark": []byte("\ufeff" + want),
 			"utf-16le, marked":  saved(want, binary.LittleEndian, true),
 			"utf-16be, marked":  saved(want, binary.BigEndian, true),
-			"utf-16le, no mark": saved(want, binary.LittleEndian, false),
-			"utf-16be, no mark": saved(want, binary.BigEndian, false),
 		} {
 			got, err := Decode(b)
 			if err != nil || string(got) != want {
 				t.Errorf("%s: %q became %q, %v", name, want, got, err)
-			}
-			if strings.HasSuffix(name, "no mark") {
-				continue // the first byte is ambiguous, and a reader must not wait for the second
 			}
 			got, err = io.ReadAll(NewReader(iotest.OneByteReader(bytes.NewReader(b))))
 			if err != nil || string(got) != want {
@@ -51,11 +46,13 @@ func TestSavedInEveryWay(t *testing.T) {
 
 func TestRefusals(t *testing.T) {
 	for name, b := range map[string][]byte{
-		"UTF-32":               {0xff, 0xfe, 0, 0, 't', 0, 0, 0},
-		"UTF-16":               {0xff, 0xfe, 't', 0, 'm'},                   // half a unit
-		"incomplete character": {0xff, 0xfe, 0x3d, 0xd8},                    // half a pair
-		"incomplete":           {0xfe, 0xff, 0xdc, 0x18, 0, 't', 0, '\n'},   // the second half alone
-		"UTF-8":                {0xff, 0xfe, 0x3d, 0xd8, 't', 0, '\n', 0x0}, // the first half alone
+		"byte-order mark":           saved("m 100", binary.LittleEndian, false),
+		"without a byte-order mark": saved("m 100", binary.BigEndian, false),
+		"UTF-32":                    {0xff, 0xfe, 0, 0, 't', 0, 0, 0},
+		"UTF-16":                    {0xff, 0xfe, 't', 0, 'm'},                   // half a unit
+		"incomplete character":      {0xff, 0xfe, 0x3d, 0xd8},                    // half a pair
+		"incomplete":                {0xfe, 0xff, 0xdc, 0x18, 0, 't', 0, '\n'},   // the second half alone
+		"UTF-8":                     {0xff, 0xfe, 0x3d, 0xd8, 't', 0, '\n', 0x0}, // the first half alone
 	} {
 		if got, err := Decode(b); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%x became %q, %v", b, got, err)
@@ -68,7 +65,7 @@ func TestReaderWaitsForNothing(t *testing.T) {
 	from, to := io.Pipe()
 	defer to.Close()
 	r := NewReader(from)
-	for _, line := range []string{"t", "\n", "m 100\n"} {
+	for _, line := range []string{"t\n", "\n", "m 100\n"} {
 		go to.Write([]byte(line))
 		b := make([]byte, 100)
 		if n, err := r.Read(b); err != nil || string(b[:n]) != line {
@@ -85,9 +82,12 @@ func FuzzDecode(f *testing.F) {
 	f.Add(saved("set 1 🐘\n", binary.BigEndian, true), byte(2))
 	f.Fuzz(func(t *testing.T, b []byte, piece byte) {
 		whole, err := Decode(b)
-		if e, mark := detect(b, true); e == plain && (err != nil || !bytes.Equal(whole, b[mark:])) {
+		isUTF16 := bytes.HasPrefix(b, []byte{0xff, 0xfe}) || bytes.HasPrefix(b, []byte{0xfe, 0xff})
+		plain := bytes.TrimPrefix(b, []byte("\ufeff"))
+		hasZero := bytes.IndexByte(plain[:min(len(plain), 2)], 0) >= 0
+		if !isUTF16 && (hasZero != (err != nil) || err == nil && !bytes.Equal(whole, plain)) {
 			t.Fatalf("TEXT1: %x became %x, %v", b, whole, err)
-		} else if e != plain && err == nil && !utf8.Valid(whole) {
+		} else if isUTF16 && err == nil && !utf8.Valid(whole) {
 			t.Fatalf("TEXT2: %x became %x", b, whole)
 		}
 		parts, perr := io.ReadAll(NewReader(&inPieces{b, int(piece)%7 + 2}))

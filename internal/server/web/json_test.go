@@ -39,8 +39,8 @@ func FuzzMembers(f *testing.F) {
 			}
 			var s *string
 			if v[0] == '"' {
-				if err := json.Unmarshal(v, &s); err != nil || string(input.Unquote(slices.Clone(v))) != *s {
-					t.Errorf("%q is read as %q", v, input.Unquote(slices.Clone(v)))
+				if err := json.Unmarshal(v, &s); err != nil || string(input.Unquote(v)) != *s {
+					t.Errorf("%q is read as %q", v, input.Unquote(v))
 				}
 			}
 			var array []json.RawMessage
@@ -76,8 +76,8 @@ func FuzzHalfPairs(f *testing.F) {
 			}
 			rest = rest[2:]
 		}
-		if found := bytes.Count([]byte(plain), []byte("\ufffd")); input.HasUnpairedSurrogate(b) != (found > meant) {
-			t.Errorf("%s: half a pair: %v; %d of %d replacements were meant", b, input.HasUnpairedSurrogate(b), meant, found)
+		if found := bytes.Count([]byte(plain), []byte("\ufffd")); (input.CheckJSON(b, nil) != nil) != (found > meant) {
+			t.Errorf("%s: %v; %d of %d replacements were meant", b, input.CheckJSON(b, nil), meant, found)
 		}
 	})
 }
@@ -97,13 +97,15 @@ func TestSavedBodies(t *testing.T) {
 		"UTF-8 with a mark":   "\ufeff" + text,
 		"UTF-16LE":            wide(binary.LittleEndian, "\ufeff", text),
 		"UTF-16BE":            wide(binary.BigEndian, "\ufeff", text),
-		"UTF-16LE, no mark":   wide(binary.LittleEndian, "", text),
 		"with Windows' lines": strings.ReplaceAll(text, ",", ",\r\n") + "\r\n",
 	} {
 		clear(h.registers)
 		if w := ask(s, "POST", "/write", body); w.Code != 200 || string(h.registers[1].Value) != "é😀" {
 			t.Errorf("%s: %d %s; the register has %q", name, w.Code, w.Body, h.registers[1].Value)
 		}
+	}
+	if w := ask(s, "POST", "/write", wide(binary.LittleEndian, "", text)); w.Code != 400 || !strings.Contains(w.Body.String(), "byte-order mark") {
+		t.Errorf("UTF-16 without a mark: %d %s", w.Code, w.Body)
 	}
 	if w := ask(s, "PUT", "/v1/jobs/m", "\ufeffm"); w.Code != 200 || !strings.Contains(w.Body.String(), `"size":4`) {
 		t.Errorf("a module: %d %s", w.Code, w.Body)

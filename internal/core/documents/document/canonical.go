@@ -14,7 +14,7 @@ func sameBody(a, b json.RawMessage) bool {
 	if !json.Valid(a) || !json.Valid(b) {
 		return false
 	}
-	x, y := walker{b: a}, walker{b: b} // readers of valid JSON; they can still fail, for example on a duplicate member
+	x, y := newWalker(a), newWalker(b) // readers of valid JSON; they can still fail, for example on a duplicate member
 	return bytes.Equal(x.canonical(nil), y.canonical(nil)) && x.err == nil && y.err == nil
 }
 

@@ -1,8 +1,8 @@
 package document
 
 import (
+	"encoding/json/jsontext"
 	"strconv"
-	"unicode/utf8"
 )
 
 // MarshalJSON encodes the document with its hash and the positions of its entries (__index).
@@ -138,44 +138,8 @@ func appendLink(b []byte, s string) []byte {
 	return appendQuoted(b, s)
 }
 
-const hex = "0123456789abcdef"
-
-// appendQuoted writes a text as JSON, with no more escapes than JSON needs.
+// appendQuoted writes a text as JSON, with no more escapes than JSON needs. An invalid byte becomes U+FFFD.
 func appendQuoted(b []byte, s string) []byte {
-	b = append(b, '"')
-	for i := 0; i < len(s); {
-		c := s[i]
-		switch {
-		case c == '"' || c == '\\':
-			b = append(b, '\\', c)
-		case c >= ' ' && c < utf8.RuneSelf:
-			b = append(b, c)
-		case c >= utf8.RuneSelf:
-			r, n := utf8.DecodeRuneInString(s[i:]) // turns an invalid byte into U+FFFD
-			b = utf8.AppendRune(b, r)
-			i += n
-			continue
-		default:
-			b = appendEscape(b, rune(c))
-		}
-		i++
-	}
-	return append(b, '"')
-}
-
-// appendEscape appends the JSON escape of a UTF-16 code unit.
-func appendEscape(b []byte, u rune) []byte {
-	switch u {
-	case '\n':
-		return append(b, '\\', 'n')
-	case '\r':
-		return append(b, '\\', 'r')
-	case '\t':
-		return append(b, '\\', 't')
-	case '\b':
-		return append(b, '\\', 'b')
-	case '\f':
-		return append(b, '\\', 'f')
-	}
-	return append(b, '\\', 'u', hex[u>>12&15], hex[u>>8&15], hex[u>>4&15], hex[u&15])
+	b, _ = jsontext.AppendQuote(b, s)
+	return b
 }

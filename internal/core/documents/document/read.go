@@ -33,7 +33,8 @@ func parse(b []byte, unlimited bool) (*Document, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := walker{b: b, unlimited: unlimited}
+	w := newWalker(b)
+	w.unlimited = unlimited
 	d := w.document(false) // false: it is not the __base of another
 	return d, w.err
 }
@@ -68,7 +69,7 @@ func (w *walker) document(isBase bool) *Document {
 				d.Keyed = true
 			case "", "array":
 			default:
-				w.fail("_type must be array or hash, not %s", message.Quote(kind))
+				w.failBehind("_type must be array or hash, not %s", message.Quote(kind))
 			}
 		case "entries":
 			d.Entries = w.entries()
@@ -108,7 +109,7 @@ func (w *walker) entries() (all []Entry) {
 		}
 		e := w.entry(id, &size)
 		if e.ID != "" && seen[e.ID] {
-			w.fail("two entries have the _id %s; make each _id unique, or omit it from new entries", message.Quote(e.ID))
+			w.failBehind("two entries have the _id %s; make each _id unique, or omit it from new entries", message.Quote(e.ID))
 		}
 		seen[e.ID] = true
 		all = append(all, e)
@@ -121,7 +122,7 @@ func (w *walker) entries() (all []Entry) {
 		w.object(func(name string) {
 			var id string
 			_ = json.Unmarshal([]byte(name), &id) // cannot fail: name is a valid JSON string, with its quotes
-			w.checkID("_id", id, w.at)
+			w.checkID("_id", id, w.next())
 			add(id)
 		})
 	default:
@@ -181,7 +182,7 @@ func (w *walker) entry(id string, size *quota) (e Entry) {
 func (e *Entry) UnmarshalJSON(b []byte) error {
 	b, err := decodeValid(b)
 	if err == nil {
-		w := walker{b: b}
+		w := newWalker(b)
 		*e = w.entry("", nil)
 		err = w.err
 	}
@@ -215,7 +216,7 @@ func (w *walker) change(size *quota) (c Change) {
 		i++
 	})
 	if minParts := c.parts(); i < minParts {
-		w.fail("a %s change requires %d elements, not %d", c.Kind, minParts, i)
+		w.failBehind("a %s change requires %d elements, not %d", c.Kind, minParts, i)
 	}
 	return c
 }
@@ -241,7 +242,7 @@ func (w *walker) part(c *Change, i int, size *quota) {
 			}
 		}
 		if c.Kind == 0 {
-			w.fail("unknown change type %s: expected +, -, M, >, HEAD_M or NEXT_M", message.Quote(word))
+			w.failBehind("unknown change type %s: expected +, -, M, >, HEAD_M or NEXT_M", message.Quote(word))
 		}
 	case i == c.parts(): // the annotation
 		note := w.text("the annotation at the end of a change")
@@ -253,12 +254,10 @@ func (w *walker) part(c *Change, i int, size *quota) {
 	case i > c.parts():
 		w.fail("a %s change has too many elements", c.Kind)
 	case i == 1 && c.parts() == 3: // the position of an insertion or a move
-		w.peek() // skips white space, so that an error points at the value
-		from := w.at
+		from := w.next()
 		n, err := strconv.ParseUint(string(w.skip()), 10, 64)
 		if err != nil {
-			w.at = from
-			w.fail(`expected a position after "%s": an integer, counting from 0`, c.Kind)
+			w.failAt(from, `expected a position after "%s": an integer, counting from 0`, c.Kind)
 		}
 		c.Index = int(min(n, math.MaxInt32))
 	case c.Kind == Insert || c.Kind == Modify:
@@ -274,7 +273,7 @@ func (w *walker) part(c *Change, i int, size *quota) {
 func (c *Change) UnmarshalJSON(b []byte) error {
 	b, err := decodeValid(b)
 	if err == nil {
-		w := walker{b: b}
+		w := newWalker(b)
 		*c = w.change(nil)
 		err = w.err
 	}
@@ -287,7 +286,7 @@ func ParseChanges(b []byte) ([]Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := walker{b: b}
+	w := newWalker(b)
 	all := w.changes(listCount, nil)
 	return all, w.err
 }
@@ -299,7 +298,7 @@ func ParseRequest(b []byte) (*Edit, error) {
 		return nil, err
 	}
 
-	w := walker{b: b}
+	w := newWalker(b)
 	e := &Edit{}
 	hasChanges := false
 	if w.peek() != '{' {
@@ -322,15 +321,14 @@ func ParseRequest(b []byte) (*Edit, error) {
 		}
 	})
 	if !hasChanges {
-		w.fail(`the edit has no "changes" field`)
+		w.failBehind(`the edit has no "changes" field`)
 	}
 	return e, w.err
 }
 
 // rev reads a version: digits, with quotes or without, or "GENERATION:NUMBER".
 func (w *walker) rev() uint64 {
-	w.peek() // skips white space, so that an error points at the value
-	from := w.at
+	from := w.next()
 	s := string(w.skip())
 	if len(s) > 2 && s[0] == '"' {
 		s = s[1 : len(s)-1]
@@ -340,8 +338,7 @@ func (w *walker) rev() uint64 {
 		v, err = message.ParseIndex(s)
 	}
 	if err != nil && s != "null" {
-		w.at = from
-		w.fail("rev must be a document version (a string of digits), not %s", message.Quote(s))
+		w.failAt(from, "rev must be a document version (a string of digits), not %s", message.Quote(s))
 	}
 	return v
 }

@@ -116,7 +116,7 @@ func (e *Entry) checkBody() error {
 	if len(e.Body) == 0 {
 		return nil
 	}
-	w := walker{b: e.Body}
+	w := newWalker(e.Body)
 	if !json.Valid(e.Body) || !utf8.Valid(e.Body) || w.peek() != '{' {
 		return invalid("the body of entry %s is not a JSON object in UTF-8: %s", message.Quote(e.ID), excerpt(e.Body))
 	}

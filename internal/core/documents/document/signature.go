@@ -41,7 +41,7 @@ func normalBody(body json.RawMessage) []byte {
 	if !json.Valid(body) {
 		return body
 	}
-	w := walker{b: body}
+	w := newWalker(body)
 	if normal := w.value(nil); w.err == nil {
 		body = normal
 	}

@@ -153,8 +153,11 @@ func (f *toolRun) read(name string, parse func(*walker), wrappers ...string) boo
 	}
 	b, err := decodeValid(f.in[name].Text)
 	if err == nil {
-		w := walker{b: b, at: memberOffset(b, wrappers)}
-		parse(&w)
+		w := newWalker(b)
+		if offset := memberOffset(b, wrappers); offset > 0 {
+			w.skipTo(offset)
+		}
+		parse(w)
 		err = w.err
 	}
 	f.fail(f.in[name].Label, err)
@@ -164,29 +167,31 @@ func (f *toolRun) read(name string, parse func(*walker), wrappers ...string) boo
 // memberOffset looks for members with the given names in the object b, which must be valid JSON. It returns the offset of the
 // value of the one that comes first in names, or 0 if b has none of them, or is not an object.
 func memberOffset(b []byte, names []string) (offset int) {
-	w := walker{b: b}
+	w := newWalker(b)
 	if w.peek() != '{' {
 		return 0
 	}
 
-	w.at++ // the opening brace
-	for len(names) > 0 && w.peek() != '}' {
+	_, _ = w.in.ReadToken() // the opening brace
+	for len(names) > 0 && w.more() {
 		name := w.skip() // with its quotes
-		w.peek()         // skips white space
-		w.at++           // the colon
-
 		matches := func(s string) bool { return bytes.EqualFold(name[1:len(name)-1], []byte(s)) }
 		if i := slices.IndexFunc(names, matches); i >= 0 {
-			offset = w.at
+			offset = w.next()
 			names = names[:i] // only an earlier name can take precedence
 		}
 
 		w.skip() // the value
-		if w.peek() == ',' {
-			w.at++
-		}
 	}
 	return offset
+}
+
+// skipTo enters an object, and moves to the value at an offset.
+func (w *walker) skipTo(offset int) {
+	_, _ = w.in.ReadToken() // the opening brace
+	for w.next() < offset {
+		w.skip()
+	}
 }
 
 // document reads an input that is a document, or a command's output that contains one.

@@ -2,13 +2,10 @@ package document
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
-	"slices"
-	"strconv"
+	"regexp"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
@@ -30,11 +27,11 @@ func decodeValid(b []byte) ([]byte, error) {
 	}
 }
 
-// walker reads JSON that is known to be valid, so it checks neither the syntax nor the end of its input. It reports only what
-// documents forbid, such as two members with the same name.
+// walker reads JSON that is known to be valid, so it ignores the decoder's errors. It reports only what documents forbid, such as two
+// members with the same name.
 type walker struct {
+	in    *jsontext.Decoder
 	b     []byte // the input
-	at    int    // the offset of the next byte to read; an error reports this position, so callers move it back to the culprit
 	depth int    // of nested lists and objects, within the current entry
 	err   error  // the first error
 
@@ -42,86 +39,62 @@ type walker struct {
 	unlimited bool   // quotas do not apply
 }
 
-func (w *walker) fail(format string, args ...any) {
+func newWalker(b []byte) *walker { return &walker{in: text.NewDecoder(b), b: b} }
+
+// fail reports an error at the next token.
+func (w *walker) fail(format string, args ...any) { w.failAt(w.next(), format, args...) }
+
+// failBehind reports an error in what has been read, at its end.
+func (w *walker) failBehind(format string, args ...any) {
+	w.failAt(int(w.in.InputOffset()), format, args...)
+}
+
+func (w *walker) failAt(offset int, format string, args ...any) {
 	if w.err == nil {
-		w.err = text.ErrorAt(w.b, w.at, fmt.Sprintf(format, args...))
+		w.err = text.ErrorAt(w.b, offset, fmt.Sprintf(format, args...))
 	}
 }
 
-// peek skips white space and returns the next byte. It is also called only to skip the white space.
-func (w *walker) peek() byte {
-	for w.b[w.at] <= ' ' {
-		w.at++
-	}
-	return w.b[w.at]
-}
+// next returns the offset of the next token.
+func (w *walker) next() int { return text.NextOffset(w.in, w.b) }
 
-// list calls f at the beginning of each element.
+// peek returns the kind of the next token.
+func (w *walker) peek() jsontext.Kind { return w.in.PeekKind() }
+
+// list calls f at the beginning of each element of an array, or of each member of an object.
 func (w *walker) list(f func()) {
-	w.nest()
-	if w.err != nil {
-		return
-	}
-
-	w.at++ // the opening bracket
-	for w.err == nil && w.peek() != ']' {
-		f()
-		if w.err == nil && w.peek() == ',' {
-			w.at++
-		}
-	}
-	w.at++ // the closing bracket
-	w.depth--
-}
-
-// object calls f at the value of each member. The name includes its quotes.
-func (w *walker) object(f func(name string)) {
-	w.nest()
-	if w.err != nil {
-		return
-	}
-
-	// The names seen so far. Most objects are small, and need no map.
-	var few [8]string
-	seen := few[:0]
-	var more map[string]bool
-
-	w.at++ // the opening brace
-	for w.err == nil && w.peek() != '}' {
-		w.peek()
-		from := w.at
-		name := w.name()
-		if slices.Contains(seen, name) || more[name] {
-			w.at = from
-			w.fail("duplicate field %s in one object; one of the values would be lost", shortName(name))
-			return
-		}
-		if len(seen) < len(few) {
-			seen = append(seen, name)
-		} else {
-			if more == nil {
-				more = map[string]bool{}
-			}
-			more[name] = true
-		}
-
-		w.peek()
-		w.at++ // the colon
-		f(name)
-		if w.err == nil && w.peek() == ',' {
-			w.at++
-		}
-	}
-	w.at++ // the closing brace
-	w.depth--
-}
-
-// nest enters a list or an object, and enforces MaxDepth.
-func (w *walker) nest() {
 	w.depth++
 	if w.depth > MaxDepth {
 		w.fail("%s", tooDeep)
 	}
+
+	_, _ = w.in.ReadToken() // the opening bracket
+	for w.err == nil && w.more() {
+		f()
+	}
+	_, _ = w.in.ReadToken() // the closing bracket
+	w.depth--
+}
+
+// more reports whether the current array or object has another element.
+func (w *walker) more() bool {
+	kind := w.peek()
+	return kind != ']' && kind != '}' && kind != jsontext.KindInvalid
+}
+
+// object calls f at the value of each member. The name includes its quotes.
+func (w *walker) object(f func(name string)) {
+	seen := map[string]bool{}
+	w.list(func() {
+		written := w.skip()
+		name := string(normalString(written))
+		if seen[name] {
+			w.failAt(w.start(written), "duplicate field %s in one object; one of the values would be lost", shortName(name))
+			return
+		}
+		seen[name] = true
+		f(name)
+	})
 }
 
 var tooDeep = fmt.Sprintf("an entry is nested more than %d levels deep; flatten it, or store the inner part as a string", MaxDepth)
@@ -132,17 +105,6 @@ func shortName(name string) string {
 		return message.Quote(name[1:]) // Quote cuts off the end, and adds quotes of its own
 	}
 	return name
-}
-
-// name reads the name of a member, with its quotes.
-func (w *walker) name() string {
-	// Fast path: a name without a backslash ends at the next quote.
-	end := bytes.IndexByte(w.b[w.at+1:], '"') + w.at + 2 // just after that quote
-	if name := w.b[w.at:end]; bytes.IndexByte(name, '\\') < 0 {
-		w.at = end
-		return string(name)
-	}
-	return string(w.quoted(nil))
 }
 
 // value appends the next value to b without white space.
@@ -171,156 +133,76 @@ func (w *walker) value(b []byte) []byte {
 		})
 		return append(b, ']')
 	case '"':
-		return w.quoted(b)
+		return append(b, normalString(w.skip())...)
 	}
-	return append(b, w.literal()...)
+	return append(b, w.skip()...)
 }
 
 // skip steps over a value and returns it as it is written. It allocates nothing, however large the value is.
 func (w *walker) skip() []byte {
-	w.peek()
-	from := w.at
-	for open := 0; ; { // open counts the lists and objects that have begun and not ended
-		switch w.b[w.at] {
-		case '"':
-			for w.at++; w.b[w.at] != '"'; w.at++ {
-				if w.b[w.at] == '\\' {
-					w.at++
-				}
-			}
-		case '{', '[':
-			open++
-		case '}', ']':
-			open--
-		default:
-			if open == 0 {
-				return w.literal()
-			}
-		}
-		w.at++
-		if open == 0 {
-			return w.b[from:w.at]
-		}
-	}
+	value, _ := w.in.ReadValue()
+	end := int(w.in.InputOffset())
+	return w.b[end-len(value) : end]
 }
+
+// start returns the offset of the value that skip has returned last.
+func (w *walker) start(last []byte) int { return int(w.in.InputOffset()) - len(last) }
 
 // excerpt quotes the beginning of a value for an error message.
 func excerpt(value []byte) string { return message.Quote(string(value[:min(len(value), MaxID)])) }
 
-// literal reads a number, true, false or null.
-func (w *walker) literal() []byte {
-	from := w.at
-	for w.at < len(w.b) && !strings.ContainsRune(",]} \t\r\n", rune(w.b[w.at])) {
-		w.at++
+// normalString removes the unnecessary escapes from a JSON string, so that equal strings have equal bytes. An unpaired surrogate,
+// which JavaScript strings can contain, stays escaped.
+func normalString(quoted []byte) []byte {
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return quoted
 	}
-	return w.b[from:w.at]
-}
-
-// quoted appends the next string with its quotes, and removes unnecessary escapes so that equal strings have equal bytes. An
-// unpaired surrogate, which JavaScript strings can contain, stays escaped.
-func (w *walker) quoted(b []byte) []byte {
-	from := w.at
-	for w.at++; w.b[w.at] != '"'; w.at++ {
-		if w.b[w.at] != '\\' {
-			continue
+	if normal, err := jsontext.AppendFormat(nil, quoted); err == nil {
+		return normal
+	}
+	return escapes.ReplaceAllFunc(quoted, func(escape []byte) []byte {
+		normal, err := jsontext.AppendFormat(nil, `"`+string(escape)+`"`)
+		if err != nil {
+			return bytes.ToLower(escape)
 		}
-		b = append(b, w.b[from:w.at]...)
-		b = w.escape(b)
-		from = w.at + 1
-	}
-	w.at++
-	return append(b, w.b[from:w.at]...)
+		return normal[1 : len(normal)-1]
+	})
 }
 
-// escape appends the normal form of an escape, and stops on its last byte.
-func (w *walker) escape(b []byte) []byte {
-	w.at++
-	switch c := w.b[w.at]; c {
-	case '"', '\\':
-		return append(b, '\\', c)
-	case '/':
-		return append(b, '/')
-	case 'u':
-		return w.unicodeEscape(b)
-	default:
-		return append(b, '\\', c)
-	}
-}
-
-// unicodeEscape is escape for \uXXXX. It joins a surrogate pair into one character.
-func (w *walker) unicodeEscape(b []byte) []byte {
-	r := w.unit()
-	if utf16.IsSurrogate(r) {
-		if w.b[w.at+1] == '\\' && w.b[w.at+2] == 'u' {
-			half := w.at // the end of the first escape, in case the second does not complete a pair
-			w.at += 2
-			if whole := utf16.DecodeRune(r, w.unit()); whole != utf8.RuneError {
-				return utf8.AppendRune(b, whole)
-			}
-			w.at = half
-		}
-		return appendEscape(b, r)
-	}
-
-	if r == '"' || r == '\\' {
-		return append(b, '\\', byte(r))
-	}
-	if r < ' ' {
-		return appendEscape(b, r)
-	}
-	return utf8.AppendRune(b, r)
-}
-
-// unit reads the digits of \u and ends on the last one.
-func (w *walker) unit() rune {
-	v, _ := strconv.ParseUint(string(w.b[w.at+1:w.at+5]), 16, 16)
-	w.at += 4
-	return rune(v)
-}
+// escapes matches a surrogate pair, or any other escape.
+var escapes = regexp.MustCompile(`(?i:\\ud[89ab]..\\ud[c-f]..)|\\u....|\\.`)
 
 // text reads a string, or null as an empty string.
-func (w *walker) text(field string) (s string) {
+func (w *walker) text(field string) string {
 	if w.peek() != '"' {
 		w.expectNull(field, "a string")
 		return ""
 	}
-	from := w.at
-	b := w.quoted(nil)
-	if bytes.IndexByte(b, '\\') < 0 {
-		return string(b[1 : len(b)-1])
+	quoted := w.skip()
+	s, err := text.Unquote(quoted)
+	if err != nil {
+		w.failAt(w.start(quoted), "%s contains an unpaired surrogate", field)
 	}
-
-	// Package json replaces an unpaired surrogate with U+FFFD, instead of reporting it.
-	err := json.Unmarshal(b, &s)
-	if err != nil || (strings.Contains(string(b), `\ud`) && strings.ContainsRune(s, utf8.RuneError)) {
-		w.at = from
-		w.fail("%s contains an unpaired surrogate", field)
-	}
-	return s
+	return string(s)
 }
 
 // id reads an id or a sig.
 func (w *walker) id(field string) string {
-	w.peek()
-	from := w.at
+	from := w.next()
 	s := w.text(field)
 	w.checkID(field, s, from)
 	return s
 }
 
 func (w *walker) checkID(field, s string, at int) {
-	if err := invalidID("the "+field, s); err != nil && w.err == nil {
-		w.at = at
-		w.fail("%v", err)
+	if err := invalidID("the "+field, s); err != nil {
+		w.failAt(at, "%v", err)
 	}
 }
 
 // expectNull reads null, and reports any other value as not being of the type want.
 func (w *walker) expectNull(field, want string) {
-	w.peek()
-	from := w.at
 	if got := w.skip(); string(got) != "null" {
-		w.at = from
-		w.fail("%s must be %s, not %s", field, want, excerpt(got))
+		w.failAt(w.start(got), "%s must be %s, not %s", field, want, excerpt(got))
 	}
 }

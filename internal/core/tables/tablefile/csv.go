@@ -501,7 +501,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 	}
 
 	// What remains is written as JSON: a list, a map, an object, or a value of the type any.
-	v, err := parseJSON([]byte(trimmed))
+	v, err := tables.ParseFileJSON([]byte(trimmed))
 	if err != nil {
 		problem, _ := splitPosition(err)
 		return nil, invalid("%s", problem)

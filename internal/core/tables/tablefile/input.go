@@ -61,11 +61,10 @@ var (
 	commentedJSON = regexp.MustCompile("^((#|//|```).*\n\\s*)+{")
 )
 
-// lookUpEncoding returns the encoding that the option Encoding names. It returns nil for UTF-8 and for an empty name. Package
-// text then detects whether the file is UTF-8 or UTF-16.
+// lookUpEncoding returns the encoding that the option Encoding names. It returns Nop for UTF-8, which is the default.
 func lookUpEncoding(name string) (encoding.Encoding, error) {
 	if name == "" {
-		return nil, nil
+		return encoding.Nop, nil
 	}
 	e, err := htmlindex.Get(name)
 	if err != nil || e == encoding.Replacement {
@@ -73,20 +72,19 @@ func lookUpEncoding(name string) (encoding.Encoding, error) {
 			"expected a name such as utf-8, windows-1252, windows-1251, macintosh, shift_jis or gbk", message.Quote(name))
 	}
 	if e == unicode.UTF8 {
-		return nil, nil
+		return encoding.Nop, nil
 	}
 	return e, nil
 }
 
 // open starts a pass over a file. It decodes the text, takes a sample, and recognizes the line ends and the format.
 func open(source Source, doing string, o Options) (*input, error) {
-	legacy, err := lookUpEncoding(o.Encoding)
+	unmarked, err := lookUpEncoding(o.Encoding)
 	if err != nil {
 		return nil, err
 	}
 
-	r := source(doing)
-	raw := bufio.NewReader(r)
+	raw := bufio.NewReader(source(doing))
 	head, err := raw.Peek(4)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
@@ -97,14 +95,15 @@ func open(source Source, doing string, o Options) (*input, error) {
 
 	// Decode the text to UTF-8. A byte-order mark takes precedence over the option Encoding.
 	in := &input{source: source, format: CSV}
-	r = text.NewReader(raw) // the default, which detects UTF-8 or UTF-16
-	if legacy != nil && !hasByteOrderMark(string(head)) {
-		r = legacy.NewDecoder().Reader(raw)
+	if unmarked != encoding.Nop {
 		in.encoding = o.Encoding
 	}
-	in.Reader = bufio.NewReaderSize(r, o.sampleSize)
+	in.Reader = bufio.NewReaderSize(text.NewReaderOr(raw, unmarked.NewDecoder()), o.sampleSize)
 
 	sample, err := in.Peek(o.sampleSize)
+	if errors.Is(err, text.ErrZeroByte) {
+		return nil, errUnmarked()
+	}
 	in.whole = errors.Is(err, io.EOF)
 	if err != nil && !in.whole {
 		return nil, err
@@ -162,73 +161,28 @@ func (r crReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func hasByteOrderMark(head string) bool {
-	return strings.HasPrefix(head, "\ufeff") || strings.HasPrefix(head, "\xff\xfe") || strings.HasPrefix(head, "\xfe\xff")
-}
-
 // checkText refuses text that was not decoded correctly. Decoders of legacy encodings mark such places with U+FFFD.
 func (in *input) checkText(s string, line, column int) error {
-	if in.encoding != "" && strings.ContainsRune(s, utf8.RuneError) {
+	switch {
+	case in.encoding != "" && strings.ContainsRune(s, utf8.RuneError):
 		return invalid("%s: the text is not valid in the encoding %s; name another encoding, or save the file as UTF-8",
 			Position(line, column), in.encoding)
-	}
-	if utf8.ValidString(s) {
-		return nil
-	}
-
-	// Offer each common encoding that can decode the whole file, with what it makes of the first invalid word.
-	word := firstInvalidWord(s)
-	q := &Question{
-		Problem: Position(line, column) + ": the text is not valid UTF-8, so the file has another encoding " +
-			"(if none of these looks right, name another, such as shift_jis, gbk, big5 or euc-kr)",
-		Option: "encoding",
-	}
-
-	used, err := usedBytes(in.source("looking for the encoding")) // the distinct bytes of the whole file
-	if err != nil {
-		return err
-	}
-	for _, name := range []string{"windows-1252", "windows-1250", "windows-1251", "macintosh"} {
-		e, _ := htmlindex.Get(name)
-		all, _ := e.NewDecoder().String(used)
-		if !strings.ContainsRune(all, utf8.RuneError) { // always true for macintosh, which has every byte
-			decoded, _ := e.NewDecoder().String(word)
-			q.Choices = append(q.Choices, Choice{name, message.Quote(decoded)})
+	case !utf8.ValidString(s):
+		return &Question{
+			Problem: Position(line, column) + ": the text is not valid UTF-8; save the file as UTF-8, or name its encoding, such as one of the following",
+			Option:  "encoding",
+			Choices: []Choice{{"windows-1252", "Western European"}, {"windows-1251", "Cyrillic"}, {"shift_jis", "Japanese"}},
 		}
 	}
-	return q
+	return nil
 }
 
-// firstInvalidWord returns the word around the first byte of s that is not valid UTF-8.
-func firstInvalidWord(s string) string {
-	const context = 20 // the most bytes on each side
-	rest := strings.TrimLeftFunc(s, func(r rune) bool { return r != utf8.RuneError })
-	at := len(s) - len(rest)
-	from := max(at-context, strings.LastIndexAny(s[:at], " ,;\t\"")+1)
-	word := s[from:min(len(s), at+context)]
-	if end := strings.IndexAny(word, " ,;\t\"\r\n"); end > 0 {
-		word = word[:end]
-	}
-	return word
-}
-
-// usedBytes returns each byte that occurs in r once. A single-byte encoding can decode r if it can decode them.
-func usedBytes(r io.Reader) (string, error) {
-	var seen [256]bool
-	var used []byte
-	buffered := bufio.NewReaderSize(r, sampleSize)
-	for {
-		c, err := buffered.ReadByte()
-		if errors.Is(err, io.EOF) {
-			return string(used), nil
-		}
-		if err != nil {
-			return "", err
-		}
-		if !seen[c] {
-			seen[c] = true
-			used = append(used, c)
-		}
+// errUnmarked asks for the encoding of a file that text.ErrZeroByte refuses.
+func errUnmarked() error {
+	return &Question{
+		Problem: "the file begins with a zero byte, as UTF-16 without a byte-order mark does; save it as UTF-8, or name its encoding",
+		Option:  "encoding",
+		Choices: []Choice{{"utf-16le", "little-endian, as on Windows"}, {"utf-16be", "big-endian"}},
 	}
 }
 

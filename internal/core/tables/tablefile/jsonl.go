@@ -129,7 +129,7 @@ func parseObject(line []byte, number int) (map[string]any, error) {
 	if err := tables.CheckSize(line); err != nil {
 		return nil, lineError(err, number)
 	}
-	v, err := parseJSON(line)
+	v, err := tables.ParseFileJSON(line)
 	if err != nil {
 		return nil, lineError(err, number)
 	}

@@ -88,15 +88,14 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 		b.table = string(table)
 	}
 
-	// A keyed request is identified by its table and its elements. Bind the key now, because parsing modifies the body.
+	// A keyed request is identified by its table and its elements.
 	if b.heap, err = c.Bind(b.table, web.JSONSum(array)); err != nil {
 		return nil, nil, err
 	}
 
-	// Count the elements first, to reserve their memory before they are parsed. The scanner starts after the opening bracket,
-	// and its Skip reports whether another element follows.
+	// Count the elements first, to reserve their memory before they are parsed.
 	n := 0
-	for v := (input.Scanner{Rest: array[1:]}); v.Skip(); v.Next() {
+	for v := input.ScanArray(array); v.More(); v.Next() {
 		n++
 		if n > input.MaxBatchElements {
 			return nil, nil, batchTooLarge(fmt.Sprintf("%q exceeds the limit of %d elements", list.Name, input.MaxBatchElements))
@@ -110,7 +109,7 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 	// Parse the elements. Object reads one into the map element, and list.Of has the fields that it may have.
 	all := make([]E, n)
 	element := input.Members{}
-	for v := (input.Scanner{Rest: array[1:]}); v.Skip(); b.length++ {
+	for v := input.ScanArray(array); v.More(); b.length++ {
 		clear(element)
 		err = v.Object(list.Of.Fields, element)
 		if err == nil {

@@ -119,7 +119,7 @@ type Object struct {
 }
 
 // Members maps the names in a JSON object to their raw values. The methods of Field that take Members require that the field is
-// present. Those that decode a string do so in place, which destroys the raw value.
+// present.
 type Members map[string]json.RawMessage
 
 // ParseMembers parses a JSON object of the given fields. Unlike encoding/json, it is case-sensitive and refuses duplicates. The
@@ -133,7 +133,7 @@ func ParseMembers(b []byte, fields []Field) (Members, error) {
 		return nil, message.Errorf(message.InvalidArgument, "the body is not a JSON object; send %s", SampleBody(fields))
 	}
 	members := make(Members, len(fields))
-	if err := (&Scanner{b}).Object(fields, members); err != nil {
+	if err := Scan(b).Object(fields, members); err != nil {
 		return nil, err
 	}
 	return members, nil
@@ -141,14 +141,14 @@ func ParseMembers(b []byte, fields []Field) (Members, error) {
 
 // Object consumes the next value, which must be a JSON object of the given fields. It stores the object's members in members,
 // which must be empty.
-func (v *Scanner) Object(fields []Field, members Members) error {
-	if v.Rest[0] != '{' {
+func (v Scanner) Object(fields []Field, members Members) error {
+	if v.in.PeekKind() != '{' {
 		return message.Errorf(message.InvalidArgument, "%s is not a JSON object; send %s", Describe(v.Next()), SampleBody(fields))
 	}
 
-	var seen uint64     // a bit for each index in fields, so an object can have at most 64
-	v.Rest = v.Rest[1:] // the opening brace
-	for v.Skip() {      // Skip advances to the next name, and reports false at the closing brace
+	var seen uint64 // a bit for each index in fields, so an object can have at most 64
+	v.bracket()
+	for v.More() {
 		name := Unquote(v.Next())
 		i := 0
 		for i < len(fields) && fields[i].Name != string(name) {
@@ -162,10 +162,9 @@ func (v *Scanner) Object(fields []Field, members Members) error {
 			return message.Errorf(message.InvalidArgument, "duplicate field %s; send %s", message.Quote(string(name)), SampleBody(fields))
 		}
 		seen |= 1 << i
-		v.Skip() // the colon
 		members[fields[i].Name] = v.Next()
 	}
-	v.Rest = v.Rest[1:] // the closing brace
+	v.bracket()
 
 	for i := range fields {
 		if fields[i].Required && seen&(1<<i) == 0 {
@@ -180,7 +179,7 @@ func (f *Field) Uint(members Members) (uint64, error) {
 	v := members[f.Name]
 	s := string(v)
 	if v[0] == '"' && f.Kind != Count {
-		s = string(Unquote(slices.Clone(v))) // Unquote works in place, and an error needs the original
+		s = string(Unquote(v))
 	}
 	n, ok := f.number(s)
 	if !ok {
@@ -330,7 +329,7 @@ func (f *Field) Objects(members Members) ([]Members, error) {
 // Object parses a Nested field, or one element of a Steps field.
 func (f *Field) Object(v []byte) (Members, error) {
 	members := Members{}
-	return members, (&Scanner{v}).Object(f.Of.Fields, members)
+	return members, Scan(v).Object(f.Of.Fields, members)
 }
 
 // TypeError returns the error for a value of the wrong type.
@@ -346,7 +345,7 @@ func Describe(v []byte) string {
 	case '[':
 		return "an array"
 	case '"':
-		return message.Quote(string(Unquote(slices.Clone(v))))
+		return message.Quote(string(Unquote(v)))
 	}
 	if len(v) > 80 {
 		return string(v[:80]) + "…"

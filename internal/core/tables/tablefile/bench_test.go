@@ -1,28 +1,10 @@
 package tablefile
 
 import (
-	"fmt"
 	"io"
-	"reflect"
 	"strings"
 	"testing"
-
-	"dmalloc/internal/core/tables"
 )
-
-func FuzzFastPathAgrees(f *testing.F) {
-	for _, s := range []string{` {"a" : [1, -2.5e3,true,null ,{}],"b\"\\":"é\n"} `, `{"a":1,"\u0061":2}`, `["\ud800"]`, `"\ud83d\ude00"`, "0", "[[]]", `{"a":}`,
-		strings.Repeat("[", 40) + strings.Repeat("]", 40), strings.Repeat("[", 70) + strings.Repeat("]", 70)} {
-		f.Add([]byte(s))
-	}
-	f.Fuzz(func(t *testing.T, input []byte) {
-		got, err := parseJSON(input)
-		want, wantErr := tables.ParseFileJSON(input)
-		if !reflect.DeepEqual(got, want) || fmt.Sprint(err) != fmt.Sprint(wantErr) {
-			t.Errorf("got %#v, %v; want %#v, %v", got, err, want, wantErr)
-		}
-	})
-}
 
 // BenchmarkFile reads and writes a thousand small rows.
 func BenchmarkFile(b *testing.B) {
