@@ -2,12 +2,14 @@ package member
 
 import (
 	"bytes"
-	"encoding/binary"
 	"math"
+	"slices"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
 )
 
-// memberlist encodes each message as a MessagePack map. This file has a strict parser for the subset that it uses, with which
-// validate.go checks the input from other nodes (MEMBER3).
+// memberlist encodes each message as a MessagePack map. This file decodes such a map with the same library, and checks its fields, for
+// validate.go (MEMBER3).
 
 // fields holds the values that validation inspects. For a message's other fields, it checks only type and size. The names are
 // memberlist's: node is the name of the node that the message is about, from is the node that suspects it or declares it dead,
@@ -33,14 +35,22 @@ func (f *fields) validNode() bool {
 	return supported && current == protocolVersion && bytes.Equal(f.vsn[3:], []byte{0, 0, 0})
 }
 
-// value is a MessagePack scalar of a type that occurs in memberlist's messages.
-type value struct {
-	kind byte // 'n' number, 's' bytes, 'b' true or false
-	n    uint64
-	s    []byte
-}
+// msgpack decodes flat maps, and allocates little for a length that the input merely claims.
+var msgpack = func() *codec.MsgpackHandle {
+	h := new(codec.MsgpackHandle)
+	h.MaxInitLen = 16
+	h.MaxDepth = 2
+	return h
+}()
 
-// fieldLimits gives each field's type, and its maximum value or length. UserStateLen must be 0, because dmalloc attaches no state
+// pairs is a map as it was sent, so that a repeated key is not hidden: each key is followed by its value.
+type pairs []any
+
+// MapBySlice implements codec.MapBySlice.
+func (pairs) MapBySlice() {}
+
+// fieldLimits gives each field's type ('n' number, 's' bytes, 'b' true or false), and its maximum value or length.
+// UserStateLen must be 0, because dmalloc attaches no state
 // of its own to a table.
 var fieldLimits = map[string]struct {
 	kind byte
@@ -56,135 +66,77 @@ var fieldLimits = map[string]struct {
 // readFields parses a map that has each of the keys in want once, and no others. optional is the number of keys at the end of
 // want that may be missing.
 func readFields(b []byte, want []string, optional int) (f fields, rest []byte, ok bool) {
-	if len(b) == 0 || b[0] < 0x80 || b[0] > 0x8f { // not a map of up to 15 keys
+	if len(b) == 0 || b[0]&0xf0 != 0x80 { // not a map of up to 15 keys
 		return f, nil, false
 	}
-	count := int(b[0] & 0x0f)
-	if count > len(want) || count < len(want)-optional {
+	var all pairs
+	d := codec.NewDecoderBytes(b, msgpack)
+	if d.Decode(&all) != nil {
 		return f, nil, false
 	}
 
-	b = b[1:]
 	found := uint(0) // one bit per key in want
-	for range count {
-		var key, v value
-		key, b, ok = readValue(b)
-		if !ok || key.kind != 's' {
-			return f, nil, false
-		}
-		v, b, ok = readValue(b)
-		if !ok {
-			return f, nil, false
-		}
-		i := index(want, key.s)
-		if i < 0 || found&(1<<i) != 0 || !f.set(want[i], v) {
+	for pair := range slices.Chunk(all, 2) {
+		key, _ := pair[0].([]byte)
+		i := slices.Index(want, string(key))
+		if i < 0 || found&(1<<i) != 0 || !f.set(want[i], pair[1]) {
 			return f, nil, false
 		}
 		found |= 1 << i
 	}
 
 	needed := uint(1)<<(len(want)-optional) - 1 // the bits of the keys that are not optional
-	return f, b, found&needed == needed
-}
-
-func index(want []string, key []byte) int {
-	for i, w := range want {
-		if w == string(key) {
-			return i
-		}
-	}
-	return -1
+	return f, b[d.NumBytesRead():], found&needed == needed
 }
 
 // set stores the value of a field, and reports whether its type and size are valid.
-func (f *fields) set(key string, v value) bool {
-	limit := fieldLimits[key]
-	size := v.n
-	if v.kind == 's' {
-		size = uint64(len(v.s))
+func (f *fields) set(key string, value any) bool {
+	var kind byte
+	var n uint64 // the number, or the length of s
+	var s []byte
+	switch v := value.(type) {
+	case uint64:
+		kind, n = 'n', v
+	case int64: // a negative one exceeds every limit
+		kind, n = 'n', uint64(v)
+	case []byte:
+		kind, n, s = 's', uint64(len(v)), v
+	case nil:
+		kind = 's'
+	case bool:
+		kind = 'b'
 	}
-	if v.kind != limit.kind || size > limit.max {
+	if limit := fieldLimits[key]; kind != limit.kind || n > limit.max {
 		return false
 	}
 
 	switch key {
 	case "Node", "Name":
-		f.node = v.s
+		f.node = s
 	case "From":
-		f.from = v.s
+		f.from = s
 	case "Addr":
-		f.addr = v.s
+		f.addr = s
 	case "Meta":
-		f.meta = v.s
+		f.meta = s
 	case "Vsn":
-		f.vsn = v.s
+		f.vsn = s
 	case "Incarnation":
-		f.incarnation = v.n
+		f.incarnation = n
 	case "State":
-		f.state = v.n
+		f.state = n
 	case "Nodes":
-		f.nodes = v.n
+		f.nodes = n
 	case "UserStateLen":
-		f.userStateLen = v.n
+		f.userStateLen = n
 	case "Port":
-		f.port = v.n
+		f.port = n
 	}
 	return true
 }
 
-// readValue parses a scalar. It treats nil as an empty byte string.
-func readValue(b []byte) (v value, rest []byte, ok bool) {
-	if len(b) == 0 {
-		return v, nil, false
-	}
-
-	c, b := b[0], b[1:]
-	switch {
-	case c <= 0x7f: // integer in the tag itself
-		return value{kind: 'n', n: uint64(c)}, b, true
-	case c >= 0xa0 && c <= 0xbf: // string with its length in the tag
-		return readBytes(b, uint64(c&0x1f))
-	case c == 0xc0: // nil
-		return value{kind: 's'}, b, true
-	case c == 0xc2 || c == 0xc3: // false, true
-		return value{kind: 'b', n: uint64(c & 1)}, b, true
-	case c >= 0xcc && c <= 0xcf: // unsigned integer of 1, 2, 4 or 8 bytes
-		n, b, ok := readUint(b, 1<<(c-0xcc))
-		return value{kind: 'n', n: n}, b, ok
-	case c >= 0xd9 && c <= 0xdb: // string with a length of 1, 2 or 4 bytes
-		n, b, ok := readUint(b, 1<<(c-0xd9))
-		if !ok {
-			return v, nil, false
-		}
-		return readBytes(b, n)
-	case c >= 0xc4 && c <= 0xc6: // binary with a length of 1, 2 or 4 bytes
-		n, b, ok := readUint(b, 1<<(c-0xc4))
-		if !ok {
-			return v, nil, false
-		}
-		return readBytes(b, n)
-	}
-	return v, nil, false
-}
-
-func readUint(b []byte, size int) (n uint64, rest []byte, ok bool) {
-	if len(b) < size {
-		return 0, nil, false
-	}
-	var full [8]byte
-	copy(full[8-size:], b)
-	return binary.BigEndian.Uint64(full[:]), b[size:], true
-}
-
-func readBytes(b []byte, n uint64) (value, []byte, bool) {
-	if n > uint64(len(b)) {
-		return value{}, nil, false
-	}
-	return value{kind: 's', s: b[:n]}, b[n:], true
-}
-
 // withUnsignedCount returns a stream message whose number of nodes is encoded as an unsigned integer. From 128 nodes on,
-// memberlist's encoder writes a signed one, which readState rejects. Only the tag byte after the key differs.
+// memberlist's encoder writes a signed one, which nodes of format 9 reject. Only the tag byte after the key differs.
 func withUnsignedCount(m []byte) []byte {
 	const key, signed16, unsigned16 = "\xa5Nodes", 0xd1, 0xcd
 	_, rest, _ := bytes.Cut(m, []byte(key))
