@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -17,6 +18,7 @@ import (
 // A job whose node fails is run again, if it has written nothing. That holds both for the node that the client contacted and for a
 // node to which the job was forwarded.
 func TestJobOutlivesItsNode(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name                   string

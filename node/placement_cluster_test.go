@@ -13,6 +13,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/client/membership"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -127,6 +128,7 @@ func noneDead(message.NodeID) bool { return false }
 
 // A sixth node joins under load and gets its share of replicas. Then another node leaves. No client sees an error.
 func TestNodeJoinsAndLeaves(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 5)
 		l := startLoad(h, h.Heap())
@@ -321,6 +323,7 @@ func missingOwners(h *testcluster.Cluster, n *node.Node, id message.CompanyID) i
 
 // A node that stays dead is replaced in all its companies. When it returns, it deletes its old replicas and is assigned new ones.
 func TestDeadNodeIsReplaced(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 6, testcluster.ReplaceAfter(time.Second)) // the directory is on nodes 0 to 4, so it has a spare too
 		l := startLoad(h, h.Nodes[0].Heap())

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -56,6 +57,7 @@ func expectRejoin(t *testing.T, c *testcluster.Cluster, id message.NodeID, log *
 // This is what happens to containers: one loses its volume, then all are killed, and their replacements have new addresses, which
 // they can reach only one after another.
 func TestAllNodesRejoinAtNewAddresses(t *testing.T) {
+	slow.Thorough(t)
 	for seed := range uint64(3) {
 		testcluster.Subtest(t, fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))

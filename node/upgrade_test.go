@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -190,6 +191,7 @@ func runAlone(t *testing.T, name string, test func(*testing.T)) {
 
 // Each round cuts the power of all nodes one sync later, until the format has risen before the cut.
 func TestPowerCutAtEachStepOfTheRaise(t *testing.T) {
+	slow.Thorough(t)
 	for syncs, raised := int64(1), false; !raised && !t.Failed(); syncs++ {
 		runAlone(t, fmt.Sprint("after sync ", syncs), func(t *testing.T) {
 			c := startUnraised(t)

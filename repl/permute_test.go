@@ -204,6 +204,7 @@ func mutate(r *rand.Rand, words, options []string) []string {
 // No arrangement of a command's arguments causes a panic in it, in completion or in hints. A line that fits no form gets
 // the usage, and does nothing.
 func TestPermutedArguments(t *testing.T) {
+	slow.Thorough(t)
 	slow.Sequential(t)
 	eachVerb(t, func(t *testing.T, v Verb, r *rand.Rand) {
 		var seeds [][]string

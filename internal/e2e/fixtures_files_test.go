@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // releasedFiles describes the snapshot file and the receipt of each release that has them.
@@ -21,6 +23,7 @@ var releasedFiles = []struct {
 }
 
 func TestReleasedSnapshotFiles(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for _, x := range releasedFiles {
 		t.Run(fmt.Sprint("format-", x.format), func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -53,6 +54,7 @@ func killed(t *testing.T, format int) storedCluster {
 var quickFormats = []int{5, message.PreviousFormat}
 
 func TestKilledClustersOpen(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for _, format := range quickFormats {
 		t.Run(fmt.Sprint("killed-", format), func(t *testing.T) {

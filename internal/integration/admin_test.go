@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -54,6 +55,7 @@ func TestRecoveredCompanyAvoidsDeadNodes(t *testing.T) {
 
 // A node starts with the directory of the cluster's creation. It must find the cluster when none of those nodes is left.
 func TestNodesStartAfterAllFoundersAreRemoved(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.New(t, 3)
 		ctx := t.Context()

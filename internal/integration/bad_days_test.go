@@ -13,6 +13,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -59,6 +60,7 @@ func mallocMany(c *testcluster.Cluster, n int, size uint64) {
 }
 
 func TestHungDiskOfAnIdleNodeIsReported(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.New(t, 5)
 		if r := awaitVerdict(c, "healthy: "); r.Cluster.Tolerates != 1 {

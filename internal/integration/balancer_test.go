@@ -20,7 +20,7 @@ import (
 
 // A new client sees a healthy cluster as healthy, wherever it runs. The matrix covers the other features behind a balancer.
 func TestDistantClients(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	const far = 300 * time.Millisecond // one way; the first distance is that of the clients
 	for _, distances := range [][]time.Duration{{0}, {far, 0, 0, 0}, {far * 3 / 2, 0, 0, 0}, {0, 0, 0, far}} {
 		t.Run(fmt.Sprint(distances), func(t *testing.T) {

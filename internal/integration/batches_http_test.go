@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -44,6 +45,7 @@ func listOf(n int, element func(i int) string) string {
 }
 
 func TestBatchesOverHTTP(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		a := testcluster.NewAPI(t, 3, testcluster.Companies(3))
 		const n = 10_000 // the most that a request takes

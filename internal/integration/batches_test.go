@@ -18,6 +18,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/tables"
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -106,6 +107,7 @@ func (c batchCluster) wantContents(t *testing.T, want []client.Range) {
 }
 
 func TestMemoryBatches(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := newBatchCluster(t)
 
@@ -225,6 +227,7 @@ func TestMemoryBatches(t *testing.T) {
 }
 
 func TestBatchesOnAFullHeap(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := newBatchCluster(t, func(s *message.Settings) { s.Memory = 6 << 20 })
 		c.table(t, "t", "text", `"text"`)
@@ -304,6 +307,7 @@ func TestBatchesWaitForAllOwners(t *testing.T) {
 }
 
 func TestTableBatches(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := newBatchCluster(t)
 		const n = 10 * message.MaxElements

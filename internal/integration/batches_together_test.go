@@ -6,12 +6,14 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/command/byname"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // A transaction changes all ranges at one of the reader's messages, and at each in turn.
 func TestBatchReadsOfOneAllocationAreOneState(t *testing.T) {
+	slow.Thorough(t)
 	for _, c := range []struct {
 		name    string
 		size    uint64

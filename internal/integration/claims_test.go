@@ -32,7 +32,7 @@ type prepareChange func(t *testing.T, h *client.Heap, name string) steppedChange
 
 // A change may be interrupted between any two of its messages. The error of the later one must not deny what the earlier one did.
 func TestInterruptedChangesDoNotDenyTheirEffects(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	t.Parallel()
 	for _, test := range []struct {
 		name    string

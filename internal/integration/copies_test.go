@@ -121,6 +121,7 @@ func (c *maintained) readAll() {
 }
 
 func TestCopiesSurviveNewDisks(t *testing.T) {
+	slow.Thorough(t)
 	for name, await := range map[string]func(*maintained, message.NodeID){
 		"status": func(c *maintained, _ message.NodeID) { c.awaitVerdict("healthy") },
 		"readyz": (*maintained).awaitReady,
@@ -154,6 +155,7 @@ func TestCopiesArriveNewestFirst(t *testing.T) {
 }
 
 func TestCopiesSurviveNewNodes(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := newMaintained(t, 3, 16)
 		for id := range message.NodeID(3) {

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -79,6 +80,7 @@ func documentNames(ns string, n int) (names []string) {
 // A table and a namespace fill their companies. New nodes bring new companies, keys move there by themselves, and writes succeed
 // again. Editors and a watcher run throughout.
 func TestFullClusterGrows(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.NewAPI(t, 2, func(s *message.Settings) { s.Memory, s.Replicas = 1<<20, 1 })
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -17,6 +17,7 @@ import (
 // An edit that does not fit into a message is refused in the same way by every node, whether it leads or not, and also when it is
 // repeated with a key. The document stays usable.
 func TestOversizedEditIsRefused(t *testing.T) {
+	slow.Thorough(t)
 	slow.Sequential(t)
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3, testcluster.Companies(1))

@@ -11,6 +11,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -174,6 +175,7 @@ func TestLateFinishKeepsANewerSwitch(t *testing.T) {
 
 // A failed company stops neither its neighbors' part of many switches, nor its own once it is back.
 func TestAbandonedSwitchesDuringAnOutage(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.New(t, 5, testcluster.Companies(3), testcluster.ReplaceAfter(time.Hour))
 		ctx, admin := t.Context(), c.Dial(0)

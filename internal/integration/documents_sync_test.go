@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -22,6 +23,7 @@ type comparer interface {
 
 // A copy that was closed notices every kind of change, through a Go client and over HTTP, and lists nothing if there was none.
 func TestReopenedCopy(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for _, pager := range []string{"cluster", message.PagerLive} {
 		testcluster.Subtest(t, pager, func(t *testing.T) {

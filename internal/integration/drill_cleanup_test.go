@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -19,6 +20,7 @@ func (noFaults) Do(context.Context, string) error { return nil }
 
 // DRILL91, without access to HTTP. The first drill fails to start after it has filled the heap.
 func TestDrillLeavesTheClusterAsItWas(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		ctx, c := t.Context(), testcluster.Start(t, testcluster.Config{Nodes: 1, Options: []testcluster.Option{testcluster.Companies(2)}})
 		h := c.Dial(0).Heap

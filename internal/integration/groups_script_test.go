@@ -228,6 +228,7 @@ func requireSame(t *testing.T, what, got, want string) {
 }
 
 func TestGroupsDoNotChangeWhatScriptsSee(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		var heaps [2]api.Heap
 		var begin [2]repl.Begin

@@ -15,6 +15,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/client/api"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -100,6 +101,7 @@ func TestVersionsOfRepeatedKeys(t *testing.T) {
 
 // A writer counts up in places all over the cluster, and a reader goes through them backwards. It must never see a count decrease.
 func TestOtherClientsSeeTheOrderOfLines(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c, h, at := startGroups(t)
 		var changes, reads []string

@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/internal/command/hold"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -80,6 +81,7 @@ func failsAtTimeout(t *testing.T, l *shellLauncher, script string, code message.
 }
 
 func TestLeaderlessHoldIsExplained(t *testing.T) {
+	slow.Thorough(t)
 	for _, tt := range []struct {
 		company message.CompanyID
 		lines   []string
@@ -126,6 +128,7 @@ func duringHold(l *shellLauncher, company message.CompanyID, leaderless bool, re
 }
 
 func TestScriptsWaitOutAHold(t *testing.T) {
+	slow.Thorough(t)
 	for _, tt := range []struct {
 		company    message.CompanyID
 		leaderless bool

@@ -48,7 +48,7 @@ func httpTwoReplicas(s *message.Settings) { s.RegisterReplicas = 2 }
 
 // Every route answers a good request as the OpenAPI description says.
 func TestHTTPGoodRequests(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		l := newShellLauncher(t, 3, testcluster.Companies(1), httpTwoReplicas, func(s *message.Settings) { s.WriteBack = true })
 		s, operations := newHTTPServer(t, l, httpOnePagerCall{httpLostCompany{web.Client{Heap: l.conn.Heap}}}, 0), map[string]web.Operation{}

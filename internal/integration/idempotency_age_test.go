@@ -11,12 +11,14 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // Another client's keyed requests evict all results of the company. No retry may then be applied again.
 func TestRetriesAfterEviction(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		api := testcluster.NewAPI(t, 1, testcluster.Companies(1))
 		ctx, h := t.Context(), api.Dial(0)

@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -208,6 +209,7 @@ func (c basisCluster) everyKeyedRequest(basis string) (all []*keyedRequest) {
 // Whatever happens between two attempts, the second changes nothing. It has the first one's outcome, unless the stored replies are
 // gone. All of that holds with a basis and without one.
 func TestRetryAfterTheBasisHasChanged(t *testing.T) {
+	slow.Thorough(t)
 	events := map[string]func(basisCluster){
 		"nothing":     func(basisCluster) {},
 		"drop":        basisCluster.drop,
@@ -303,6 +305,7 @@ func TestRetryWhoseReadFails(t *testing.T) {
 
 // A request whose basis has long been out of date must neither act on the old table nor fail for good.
 func TestNewRequestWithAnOutdatedBasis(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := startBasisCluster(t, 3)
 		expectOutdated := func(q *keyedRequest) {

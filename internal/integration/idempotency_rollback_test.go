@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -109,6 +110,7 @@ var afterRestore = map[string]func(c basisCluster){
 }
 
 func TestNewRequestAfterARestore(t *testing.T) {
+	slow.Thorough(t)
 	for state, restore := range afterRestore {
 		t.Run(state, func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {
@@ -124,6 +126,7 @@ func TestNewRequestAfterARestore(t *testing.T) {
 }
 
 func TestProxyRepeatsAnAttemptAfterARestore(t *testing.T) {
+	slow.Thorough(t)
 	for state, restore := range afterRestore {
 		t.Run(state, func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {
@@ -214,6 +217,7 @@ func (c basisCluster) recover() {
 
 // A recovery may lose the stored reply, although the change has moved to another company with its key.
 func TestRetryWithABasisAfterARecovery(t *testing.T) {
+	slow.Thorough(t)
 	attempts := map[string]func(*keyedRequest, int) *httptest.ResponseRecorder{
 		"retry": (*keyedRequest).send,
 		"proxy": (*keyedRequest).repeat,
@@ -244,6 +248,7 @@ func TestRetryWithABasisAfterARecovery(t *testing.T) {
 // A node that has missed a recovery still applies a request with an older basis. So the request must not get a new key, although it
 // began after the recovery.
 func TestRequestAfterARecoveryAtALaggingNode(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := startRecoveryCluster(t, 1)
 		q := c.keyed(c.basis(), incrementA)

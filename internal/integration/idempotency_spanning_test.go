@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -89,6 +90,7 @@ func (s keyedSpan) finish(key message.ClientID) {
 }
 
 func TestKeyedSpanningMallocIsInterruptedAtEachMessage(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		s := newKeyedSpan(t)
 		for at, interrupted := int64(1), true; interrupted; at++ {
@@ -122,6 +124,7 @@ func TestKeyedSpanningMallocsOverlap(t *testing.T) {
 // The attempts keep the stored replies to RESERVE alive for longer than the home remembers that it has aborted their transaction.
 // A clock advances only with its log, so a busy directory has forgotten the plan by then, and an idle one has not.
 func TestKeyedSpanningMallocOutlastsItsAbort(t *testing.T) {
+	slow.Thorough(t)
 	for _, directory := range []string{"busy", "idle"} {
 		testcluster.Subtest(t, directory+" directory", func(t *testing.T) {
 			s, key := newKeyedSpan(t), newSpanKey()

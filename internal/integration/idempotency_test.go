@@ -17,6 +17,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -133,6 +134,7 @@ func keyedCases() []keyedCase {
 // Every keyed route gives one outcome to concurrent attempts at all nodes. It gives the same one later, when what the request
 // addressed has changed or gone, and changes nothing then.
 func TestRepeatedKeyedRequests(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		a, covered := newKeyedAPI(t), map[string]bool{}
 		for i, c := range keyedCases() {

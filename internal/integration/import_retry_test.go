@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -42,6 +43,7 @@ func retryImport(t *testing.T, h *client.Conn, name, file string) (client.Import
 
 // TRANSFER4
 func TestRetriedImportKeepsLaterChanges(t *testing.T) {
+	slow.Thorough(t)
 	const rows = 300
 	value := strings.Repeat("x", 8000)
 	file := numbered(rows, value)

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/jobs"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -43,6 +44,7 @@ func delayRequests(h *client.Conn, op message.Op, delay time.Duration) {
 }
 
 func TestNodesRemoveTheLeftoversOfModules(t *testing.T) {
+	slow.Thorough(t)
 	for _, signed := range []bool{false, true} {
 		testcluster.Subtest(t, fmt.Sprint("signed ", signed), func(t *testing.T) {
 			c := testcluster.New(t, 4, testcluster.Companies(1), func(s *message.Settings) { s.Signed, s.RegisterReplicas = signed, 4 })
@@ -87,6 +89,7 @@ func TestNodesRemoveTheLeftoversOfModules(t *testing.T) {
 
 // An upload may take any time while it makes progress. One that pauses for too long fails, and lists no broken module.
 func TestSlowUploadOfAModule(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		_, c := startNode(t, 1)
 		ctx, h, slow := t.Context(), c.Dial(0), c.Dial(0)

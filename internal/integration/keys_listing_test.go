@@ -81,6 +81,7 @@ func (s keyStore) move(ctx context.Context, h *client.Heap, from, to string) err
 
 // Writers keep replacing their one key by another. Every listing finishes and shows exactly one key of each writer.
 func TestListingUnderSteadyTransactions(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	const writers, listings = 12, 25
 	for _, kind := range []string{"table", "cluster", message.PagerLive} {

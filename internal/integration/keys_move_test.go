@@ -19,6 +19,7 @@ import (
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -30,6 +31,7 @@ type grown struct {
 }
 
 func TestMoves(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		g := grown{API: testcluster.NewAPI(t, 2, func(s *message.Settings) { s.Replicas = 1 })}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -36,6 +37,7 @@ func keepEditing(ctx context.Context, heap *client.Heap, name string) (stop func
 
 // DOCUMENTS4, DOCUMENTS5
 func TestLiveEditsSurviveLeavingOwners(t *testing.T) {
+	slow.Thorough(t)
 	const name = "cursors/ann"
 	for what, c := range map[string]struct {
 		replicas           int

@@ -55,6 +55,7 @@ func (l *shellLauncher) lists(t *testing.T, output, line string, status int, tex
 
 // LISTING1, LISTING2.
 func TestListingsDuringAnOutage(t *testing.T) {
+	slow.Thorough(t)
 	withListings(t, func(t *testing.T, l *shellLauncher) {
 		const missing, code = `"missing_companies":[1,5]`, `"code":"unavailable"`
 		for _, fault := range [][2]string{{"pause 0; pause 1", "resume 0; resume 1"}, {"partition 0|1|2,3,4", "heal"}, {"kill 0 1", ""}} {
@@ -134,6 +135,7 @@ func (withoutNames) NamesOf(context.Context, []message.Addr) (map[message.Addr]s
 }
 
 func TestListingsWaitForElections(t *testing.T) {
+	slow.Thorough(t)
 	withListings(t, func(t *testing.T, l *shellLauncher) {
 		_, out, _ := l.run(repl.Options{Heap: withoutNames{l.conn.Heap}}, "t; set output json; t")
 		wantTexts(t, "t", out, "(unknown)", `"name_unknown":true`)
@@ -151,6 +153,7 @@ func TestListingsWaitForElections(t *testing.T) {
 }
 
 func TestListingsOfSpanningAllocations(t *testing.T) {
+	slow.Thorough(t)
 	withListings(t, func(t *testing.T, l *shellLauncher) {
 		d := testcluster.Must[*message.Directory](t)(l.conn.Directory(t.Context()))
 		a := testcluster.Must[message.Allocation](t)(l.conn.Malloc(t.Context(), d.Company(1).Capacity*9/2))

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/node"
@@ -96,6 +97,7 @@ func TestCopyRepeatsLostEdit(t *testing.T) {
 // A watcher that has seen a lost version is told so when it reconnects, whatever has happened to the company since. One that has seen
 // only the surviving version is not.
 func TestLateWatcherIsToldOfALostVersion(t *testing.T) {
+	slow.Thorough(t)
 	const name = "cursors/ann"
 	for what, then := range map[string]func(context.Context, *testing.T, *testcluster.Cluster, *client.Heap){
 		"another leader": func(_ context.Context, _ *testing.T, h *testcluster.Cluster, _ *client.Heap) {

@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -51,6 +52,7 @@ func (c lockClocks) wantLeft(want time.Duration) {
 }
 
 func TestLocksIgnoreWallClocks(t *testing.T) {
+	slow.Thorough(t)
 	for name, skew := range map[string]time.Duration{"ahead": time.Hour, "behind": -time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {

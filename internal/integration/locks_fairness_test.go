@@ -14,6 +14,7 @@ import (
 
 // WEB11: all waiters of a node go through its one client, whose own limit must not undo the reserves for other tokens.
 func TestLockWaitersLeaveRoomForOtherTokens(t *testing.T) {
+	slow.Thorough(t)
 	slow.Sequential(t)
 	testcluster.Run(t, func(t *testing.T) {
 		a, _ := newLoggedCluster(t, tokenEntry("a", ""), tokenEntry("b", ""))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -295,6 +296,7 @@ func TestLocks(t *testing.T) {
 }
 
 func TestLocksOnFullHeap(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c, ctx := testcluster.NewSmallLive(t)
 		h := c.Heap()

@@ -9,7 +9,7 @@ import (
 
 // TestMatrix is the sample of the matrix that go test and the race detector run.
 func TestMatrix(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	t.Parallel()
 	for _, op := range matrix.Operations() {
 		if op.Name != "power failure of all nodes" && op.Name != "snapshot" {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -258,6 +259,7 @@ func eachBlock(t *testing.T, test func(*testing.T, *transferBench), options ...t
 
 // Every kind of write puts each byte at its address, across every boundary of pages, chunks, messages and blocks.
 func TestWritesAcrossBoundaries(t *testing.T) {
+	slow.Thorough(t)
 	eachBlock(t, func(t *testing.T, b *transferBench) {
 		for _, kind := range b.writeKinds(t) {
 			for _, r := range b.ranges(kind.limit) {
@@ -280,6 +282,7 @@ func TestWritesAcrossBoundaries(t *testing.T) {
 }
 
 func TestReadsAcrossBoundaries(t *testing.T) {
+	slow.Thorough(t)
 	eachBlock(t, func(t *testing.T, b *transferBench) {
 		b.want = b.fresh(len(b.want))
 		ok(b.heap.Write(t.Context(), b.want, b.x.Address))(t)

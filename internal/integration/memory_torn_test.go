@@ -18,6 +18,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/command/longread"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -38,6 +39,7 @@ func (b *transferBench) middle(n int) int {
 
 // While a writer alternates between two contents, every read of up to 4 MiB succeeds, and returns one of them.
 func TestTransfersAreNotTorn(t *testing.T) {
+	slow.Thorough(t)
 	eachFormat(t, func(t *testing.T, b *transferBench) {
 		reader := b.api.Dial(0)
 		for _, n := range []int{100, message.MaxAtomic} {
@@ -70,6 +72,7 @@ func TestTransfersAreNotTorn(t *testing.T) {
 
 // A read in several calls fails if one of its bytes changes meanwhile, and only then.
 func TestLongReadDetectsChanges(t *testing.T) {
+	slow.Thorough(t)
 	eachFormat(t, func(t *testing.T, b *transferBench) {
 		const first, size = 50, 8 << 20
 		for offset, want := range map[int]message.Code{

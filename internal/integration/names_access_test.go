@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -253,6 +254,7 @@ func TestSessionByName(t *testing.T) {
 
 // A batch has the most names that HTTP allows, and only the element of the freed one fails.
 func TestBatchOfManyNames(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := newNameTest(t)
 		ctx := client.WithRestoreFence(c.ctx)

@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -54,6 +55,7 @@ func (c *nameTest) directory() *message.Directory {
 
 // One cluster with more names than the directory lists, and than one page holds, goes through everything that uses names.
 func TestMoreNamesThanTheDirectoryLists(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := newNameTest(t)
 		all := c.create(message.MaxNameBatch + 100)

@@ -5,12 +5,14 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // The survivor has a name that still waits for the directory. The other owners have confirmed the name, and then removed it.
 func TestRecoveryFromAReplicaWithAPendingName(t *testing.T) {
+	slow.Thorough(t)
 	for _, request := range []message.Op{message.MALLOC, message.TAG} {
 		testcluster.Subtest(t, request.String(), func(t *testing.T) {
 			c := &nameTest{API: testcluster.NewAPI(t, 5, testcluster.Companies(1), testcluster.ReplaceAfter(time.Hour)), t: t, ctx: t.Context()}

@@ -128,6 +128,7 @@ func shellSamples(values map[string]string) (lines []string) {
 
 // REPL8: no command waits without making progress.
 func TestEveryCommandReturnsWithoutAMajority(t *testing.T) {
+	slow.Thorough(t)
 	const limit = 20 * time.Second // some commands try several things in turn
 	// These wait by design: until Ctrl-C, or for as long as an argument says.
 	waitsByDesign := regexp.MustCompile(`^(sleep|watch|drill)\b|^(kv|doc) watch .*--for|^lock .*--wait|^kill all --power --for`)
@@ -197,6 +198,7 @@ func TestCommandsExplainALostMajority(t *testing.T) {
 
 // WEB2: no route waits for a majority for as long as it may take to work.
 func TestEveryRouteReturnsWithoutAMajority(t *testing.T) {
+	slow.Thorough(t)
 	const limit = 2 * web.MaxTimeout
 	waitsByDesign := []string{"acquireLock", "pollPager"} // for as long as the field wait says
 	eachOutage(t, func(t *testing.T, l *shellLauncher, snapshot []byte) {

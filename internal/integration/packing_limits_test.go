@@ -61,7 +61,7 @@ func TestPackedCompanyTakesTheBytesOfFiveTransactions(t *testing.T) {
 }
 
 func TestPackedCompanyTakesTheItemsOfFiveTransactions(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
 		ctx := t.Context()
 		var adds client.Transaction
@@ -84,7 +84,7 @@ func TestPackedCompanyTakesTheItemsOfFiveTransactions(t *testing.T) {
 
 // The keys exceed the capacity of the company in which their table starts.
 func TestTransactionLargerThanItsPackedCompany(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	onFiveLocalNodes(t, func(t *testing.T, c *testcluster.Cluster, h *client.Conn) {
 		putMegabytes(t, h, 15)
 	}, func(s *message.Settings) { s.Memory = 36 << 20 })

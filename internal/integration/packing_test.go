@@ -26,6 +26,7 @@ func companyNumber(a message.Addr) int {
 
 // Several clients together fill one company after another, and leave each its headroom until all are that full.
 func TestPackedAllocationsFillCompaniesInOrder(t *testing.T) {
+	slow.Thorough(t)
 	const size, perCompany = 64 << 10, 16
 	for name, malloc := range map[string]func(context.Context, *client.Heap, int) (message.Addr, error){
 		"plain": func(ctx context.Context, h *client.Heap, _ int) (message.Addr, error) {
@@ -100,6 +101,7 @@ func TestSpreadOptionIgnoresPacking(t *testing.T) {
 }
 
 func TestPackingOnOneHost(t *testing.T) {
+	slow.Thorough(t)
 	runOnOneHost(t, "a program packs, and the shell scatters", func(p packedCluster) {
 		companies := func(ctx context.Context) string {
 			h := p.Dial(0).Heap
@@ -154,7 +156,7 @@ func TestPackedRunsLeaveHeadroom(t *testing.T) {
 // A leader that uses all its cores puts a second company to use, but only if the machine has more (PACKING3). A client that
 // is already connected follows.
 func TestLoadWidensAPackedHeap(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		var idleCores atomic.Int64
 		began := time.Now()

@@ -11,12 +11,14 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/documents/paging"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
 func TestPagers(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for name, test := range map[string]func(*scene){
 		"reads": testReads, "writes": testWrites, "conditions": testConditions, "watches": testWatches, "equal": testEqualVersions,
@@ -444,6 +446,7 @@ func testFaultyHandlers(s *scene) {
 }
 
 func TestManyWatchedDocuments(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		s := newScene(t, testcluster.New(t, 1), "many")
 		s.serve(client.PagerConfig{Load: supply("x")})

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -13,6 +14,7 @@ import (
 
 // A follower on which `status` does not count must fail /readyz for as long as that lasts, and the other nodes must pass.
 func TestReadinessFollowsStatus(t *testing.T) {
+	slow.Thorough(t)
 	const follower = 1
 	for name, fault := range map[string]struct {
 		syncTime time.Duration

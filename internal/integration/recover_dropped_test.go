@@ -13,12 +13,14 @@ import (
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/tables/fence"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // A replica that has missed a drop brings the keys back. The nodes free them, and nothing else (FENCE7).
 func TestRecoveryFreesTheKeysOfADroppedTable(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for _, name := range []string{"recover", "salvage"} {
 		testcluster.Subtest(t, name, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -152,6 +153,7 @@ func TestRecoveryFromAReplicaThatMissedAFreeOfAName(t *testing.T) {
 // Company 3 applies a change, but its reply is lost, and so is the stored reply in a recovery. The effect survives in another company.
 // The client is still retrying, and must not apply the change a second time.
 func TestRetryAcrossARecovery(t *testing.T) {
+	slow.Thorough(t)
 	// change is the request. overwrite waits for its effect, takes that out of company 3, and replaces it with 7. read returns the value.
 	type scenario struct {
 		change    func(*client.Conn) error

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -31,6 +32,7 @@ func incrementOf(a, b message.Addr) client.Transaction {
 // Company 3 loses its part of a committed transaction, and the other company keeps its part. A retry cannot tell from their replies
 // what has happened, so it is refused.
 func TestKeyedTransactionAcrossARecovery(t *testing.T) {
+	slow.Thorough(t)
 	for name, x := range map[string]struct {
 		other message.CompanyID
 		timed bool

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -24,6 +25,7 @@ func (c hookedConn) Write(p []byte) (int, error) {
 
 // A restore discards the referral or refusal of a company, so a retry would not find what the first attempt allocates afterwards.
 func TestKeyedAllocationAcrossARestoreHappensOnce(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.New(t, 3, testcluster.Packed, func(s *message.Settings) { s.Memory = 3 << 20 })
 		ctx, admin := t.Context(), c.Dial(0).Heap

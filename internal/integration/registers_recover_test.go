@@ -54,6 +54,7 @@ func recoverEventually(ctx context.Context, c *testcluster.Cluster, company mess
 // Nodes 3 and 4 have writes with greater tags than node 2, and are then lost. They return together, and a client that still has the
 // old configuration reaches only them.
 func TestLostRegisterReplicasReturn(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c, ctx := testcluster.New(t, 5), t.Context()
 		h := c.Heap()
@@ -140,7 +141,7 @@ func TestLostRegisterReplicaIsAddedBeforeItReturns(t *testing.T) {
 
 // Copying the registers takes several timeouts. The request fails only if a partition stops the copying.
 func TestRecoveryWaitsWhileRegistersMove(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	for name, stalls := range map[string]bool{"slow": false, "stalled": true} {
 		testcluster.Subtest(t, name, func(t *testing.T) {
 			a, ctx := testcluster.NewAPI(t, 6), t.Context()
@@ -172,6 +173,7 @@ func TestRecoveryWaitsWhileRegistersMove(t *testing.T) {
 }
 
 func TestRecoveringACompanyCoversRegisters(t *testing.T) {
+	slow.Thorough(t)
 	for name, options := range map[string][]testcluster.Option{
 		"plain":  nil,
 		"signed": {func(s *message.Settings) { s.Signed, s.RegisterReplicas = true, signed.MinReplicas }},

@@ -17,6 +17,7 @@ import (
 	"dmalloc/internal/core/integrity"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/company/repair"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -244,6 +245,7 @@ func TestDamagedLeaderIsReloadedWhileAnotherOwnerIsDown(t *testing.T) {
 }
 
 func TestReplicaWithDamagedFilesIsReplaced(t *testing.T) {
+	slow.Thorough(t)
 	for name, row := range map[string]struct {
 		files  string
 		damage func(path string) error

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -69,6 +70,7 @@ func expectWarning(t *testing.T, h *client.Conn, state health.State, want string
 }
 
 func TestDeadZoneIsReplacedAsFarAsTheDataFits(t *testing.T) {
+	slow.Thorough(t)
 	for _, memory := range []uint64{64 << 20, 640 << 20} {
 		t.Run(message.FormatSize(memory), func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) { loseZoneOfFilledHeap(t, memory) })

@@ -65,6 +65,7 @@ func (c replicaTest) set(n int) {
 }
 
 func TestChangeReplicas(t *testing.T) {
+	slow.Thorough(t)
 	for name, cfg := range map[string]testcluster.Config{
 		"plain":  {Nodes: 5, Options: []testcluster.Option{testcluster.Companies(2)}},
 		"signed": {Nodes: 7, Options: []testcluster.Option{testcluster.Companies(1), func(s *message.Settings) { s.Signed, s.RegisterReplicas = true, 4 }}},

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -14,6 +15,7 @@ import (
 // A client with unordered maps encodes each attempt anew. Applied again, each of these requests would get another response,
 // or bring back what was dropped in between.
 func TestRespelledRetryIsAppliedOnce(t *testing.T) {
+	slow.Thorough(t)
 	requests := []struct{ layout, a, b, between string }{
 		{`POST /v1/transactions {"do":[{"add":{%s}}]}`, `"address":"x"`, `"delta":100`, ""},
 		{`POST /v1/batch/put {"table":"t","puts":[{%s}]}`, `"key":"a"`, `"value":1`, ""},

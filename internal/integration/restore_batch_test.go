@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/command/multistep"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -14,6 +15,7 @@ import (
 // A restore of an empty heap commits before one request of a batch of allocations after another. A batch that stops must leave
 // nothing in the restored heap, because its caller has no address to free.
 func TestRestoreDuringMallocBatch(t *testing.T) {
+	slow.Thorough(t)
 	const large, spanning = 2 << 20, 40 << 20
 	for _, x := range []struct {
 		name            string

@@ -11,6 +11,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/registers"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -37,6 +38,7 @@ func withEachKindOfRegister(t *testing.T, test func(t *testing.T, c *testcluster
 
 // Node 3 misses the restore, and must not bring the erased register back.
 func TestRestoreErasesLaterRegisters(t *testing.T) {
+	slow.Thorough(t)
 	withEachKindOfRegister(t, func(t *testing.T, c *testcluster.Cluster, _ bool) {
 		h, ctx := c.Dial(0).Heap, testContext(t)
 		values{2: "old"}.write(ctx, t, h)

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/tables"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -135,6 +136,7 @@ func (f interrupted) Read([]byte) (int, error) {
 
 // An upload that loses chunks while it runs must fail, and the next one must store the whole value.
 func TestUploadThatLosesChunks(t *testing.T) {
+	slow.Thorough(t)
 	for _, cause := range []string{"restore", "tidy", "slot move"} {
 		testcluster.Subtest(t, cause, func(t *testing.T) {
 			_, c := startNode(t, 2)

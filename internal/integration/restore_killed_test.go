@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -74,6 +75,7 @@ func TestSlowRestoreSucceeds(t *testing.T) {
 
 // The nodes finish plain registers. For signed ones, the status asks for another restore.
 func TestKilledRestoreOfRegisters(t *testing.T) {
+	slow.Thorough(t)
 	for _, signed := range []bool{false, true} {
 		testcluster.Subtest(t, fmt.Sprint("signed ", signed), func(t *testing.T) {
 			c := testcluster.New(t, 4, testcluster.Companies(1), func(s *message.Settings) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -29,6 +30,7 @@ func expectLocksHeld(ctx context.Context, t *testing.T, h *client.Heap, names ..
 
 // The snapshot lacks one lock, and has the other with a shorter TTL than its present holder relies on.
 func TestRestoreKeepsHeldLocks(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c, ctx := testcluster.New(t, 3, testcluster.Companies(1)), testContext(t)
 		h := c.Dial(0).Heap

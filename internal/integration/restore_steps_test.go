@@ -22,6 +22,7 @@ import (
 	"dmalloc/client/tables"
 	"dmalloc/internal/command/multistep"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -158,6 +159,7 @@ func beforeRequest(h *client.Conn, n int, f func()) (end func() bool) {
 // A restore commits before one request of a command after another. The command must then act as if it had run wholly before or
 // wholly after the restore, or else fail and leave the restored data alone (MULTISTEP1, MULTISTEP2).
 func TestRestoreBetweenSteps(t *testing.T) {
+	slow.Thorough(t)
 	const large, spanning = message.MaxData + 1, 40 << 20
 	nines := bytes.Repeat([]byte{9}, large)
 	switchTo := func(pager string) func(context.Context, *stepped) (any, error) {
@@ -322,6 +324,7 @@ func TestRecoveryBetweenSteps(t *testing.T) {
 
 // Of two restores that overlap, the registers must end up as in the one that commits last, unless an error says otherwise.
 func TestRegistersOfOverlappingRestores(t *testing.T) {
+	slow.Thorough(t)
 	for _, x := range []struct {
 		name   string
 		nodes  int

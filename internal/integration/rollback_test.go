@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/cluster/rollback"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -106,6 +107,7 @@ func TestLongestLogWinsAfterAFullStop(t *testing.T) {
 
 // OWNER26: the copy is refused even after it has counted more starts than the original.
 func TestCopyFromAnEarlierStartNeverVotes(t *testing.T) {
+	slow.Thorough(t)
 	for _, startsAlone := range []int{0, 2} {
 		testcluster.Subtest(t, fmt.Sprint(startsAlone), func(t *testing.T) {
 			c := newRolledBack(t, restartNode1)
@@ -153,6 +155,7 @@ func TestLeaderRevealsForgottenEntries(t *testing.T) {
 
 // OWNER19, ROLLBACK2: the intact node returns after the others have given up waiting. It must keep its data, and leave them running.
 func TestDivergedLogStopsTheNode(t *testing.T) {
+	slow.Thorough(t)
 	for name, story := range map[string]struct {
 		afterCopy func(*testcluster.Cluster)
 		later     int // allocations, which make the leader's log shorter or longer than that of node 0

@@ -9,12 +9,14 @@ import (
 
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // Concurrent changes of several companies share one sync of the journal, and a power failure leaves them only there.
 func TestSalvageReadsTheJournal(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		companies := []message.CompanyID{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}
 		c, ctx := testcluster.New(t, 1, testcluster.Companies(len(companies))), t.Context()

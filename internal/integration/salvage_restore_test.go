@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -36,6 +37,7 @@ func restoreWithoutRegisters(t *testing.T, c *testcluster.Cluster, id string, si
 
 // SALVAGE7. The cluster stops after a restore has committed, and before anybody has finished it.
 func TestSalvageCompletesARestore(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for _, x := range []struct {
 		name     string

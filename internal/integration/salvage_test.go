@@ -18,6 +18,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/snapshots/salvage"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -80,6 +81,7 @@ func filesOf(t *testing.T, dir string) map[string]string {
 // The only survivor led every company, so it has all acknowledged writes, although a power failure leaves the last ones only in its
 // journal, and not marked as committed.
 func TestSalvageOneOfThree(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c, ctx := testcluster.New(t, 3), t.Context()
 		h := c.Dial(0)
@@ -124,6 +126,7 @@ func TestSalvageOneOfThree(t *testing.T) {
 
 // Every file is damaged in turn. With an intact directory beside it nothing may be lost, and alone it may lose only what it reports.
 func TestSalvageDamagedFiles(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c, ctx := testcluster.New(t, 3, testcluster.Companies(2)), t.Context()
 		h := c.Dial(0)
@@ -225,6 +228,7 @@ func (s steps) send(op message.Op, txn message.Txn, at message.Addr, other messa
 }
 
 func TestSalvageTransactions(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c, h, freeze := separate(t)
 		ctx, s := t.Context(), steps{t, c}
@@ -284,6 +288,7 @@ func TestSalvageTransactions(t *testing.T) {
 
 // All slots of company 1 move to company 2, and one of the parties survives from before that.
 func TestSalvageAfterAMove(t *testing.T) {
+	slow.Thorough(t)
 	for _, x := range []struct {
 		name      string
 		stale     []message.NodeID
@@ -379,6 +384,7 @@ func TestSalvageLetsAPendingNameBeRetried(t *testing.T) {
 
 // Node 2 stops before a restore. Its replicas are of the old generation, and must not be used even if they have more entries.
 func TestSalvageAfterARestore(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c, ctx := testcluster.New(t, 3), t.Context()
 		h := c.Dial(0)

@@ -233,6 +233,7 @@ func TestDemoUsesACompanyThatIsElectingALeader(t *testing.T) {
 }
 
 func TestDemoWaitsOutALostQuorum(t *testing.T) {
+	slow.Thorough(t)
 	demoTest(t, 3, 2, func(t *testing.T, l *shellLauncher) {
 		s := openDemoShell(t, l, nil)
 		s.must("demo", "kill 0", "sleep 5", "kill 1 --yes", "sleep 30", "revive 0", "sleep 10", "kill 2 --yes", "sleep 5")
@@ -249,6 +250,7 @@ func TestDemoWaitsOutALostQuorum(t *testing.T) {
 
 // The user's block has the address and size of a block of the demo, and then even its name and contents.
 func TestDemoLeavesAReusedAddressAlone(t *testing.T) {
+	slow.Thorough(t)
 	for _, name := range []string{"mine", "demo-1"} {
 		testcluster.Subtest(t, name, func(t *testing.T) {
 			l := newShellLauncher(t, 1, testcluster.Companies(1))
@@ -398,6 +400,7 @@ func TestDemoFindsALostChange(t *testing.T) {
 
 // A company that is recovered from a replica that has fallen behind really loses acknowledged writes.
 func TestDemoFindsWhatARecoveryLost(t *testing.T) {
+	slow.Thorough(t)
 	demoTest(t, 5, 5, func(t *testing.T, l *shellLauncher) {
 		s := openDemoShell(t, l, nil)
 		s.must("demo", "kill 2", "sleep 20", "kill 3 4 --yes", "revive 2", "recover 3 --yes", "revive 3 4", "sleep 5")
@@ -412,6 +415,7 @@ func TestDemoFindsWhatARecoveryLost(t *testing.T) {
 }
 
 func TestDemoFollowsARestore(t *testing.T) {
+	slow.Thorough(t)
 	demoTest(t, 1, 2, func(t *testing.T, l *shellLauncher) {
 		s := openDemoShell(t, l, nil)
 		mine := s.must("m 100").Address
@@ -430,6 +434,7 @@ func TestDemoFollowsARestore(t *testing.T) {
 }
 
 func TestDemoPausesForATraceAndAHold(t *testing.T) {
+	slow.Thorough(t)
 	demoTest(t, 3, 1, func(t *testing.T, l *shellLauncher) {
 		s := openDemoShell(t, l, nil)
 		s.must("demo", "sleep 3")
@@ -454,6 +459,7 @@ func TestDemoPausesForATraceAndAHold(t *testing.T) {
 }
 
 func TestDemoEndsWithItsShell(t *testing.T) {
+	slow.Thorough(t)
 	demoTest(t, 3, 1, func(t *testing.T, l *shellLauncher) {
 		first := openDemoShell(t, l, nil)
 		second := openDemoShell(t, l, nil)

@@ -24,7 +24,7 @@ func (l *shellLauncher) expectEach(steps [][]string) {
 
 // The company, the directory, the registers and the snapshots of a cluster for learning all follow the number of nodes.
 func TestShellLearnGrowsAndShrinks(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		l := newShellLauncher(t, 5, testcluster.Companies(1), testcluster.Learn)
 		l.do("m 100 as a; w a 5 hello; reg w 7 first; snap")
@@ -47,7 +47,7 @@ func TestShellLearnGrowsAndShrinks(t *testing.T) {
 }
 
 func TestShellLearnAtTheLimitOfReplicas(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		newShellLauncher(t, 9, testcluster.Companies(1), testcluster.Learn).expectEach([][]string{
 			{"node add", "company 1 stays at 9 owners, the most that a company can have\nnode 9 is a spare"},
@@ -59,6 +59,7 @@ func TestShellLearnAtTheLimitOfReplicas(t *testing.T) {
 
 // A held company changes only through the user's steps, so `node add` must not return while its effects are still arriving.
 func TestShellLearnAddsANodeToAHeldCompany(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		l := newShellLauncher(t, 3, testcluster.Companies(1), testcluster.Learn)
 		l.do("lead 0 2; lead 1 0; m 100")

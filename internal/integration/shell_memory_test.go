@@ -158,6 +158,7 @@ func (p *shellProbe) Write(ctx context.Context, b []byte, a message.Addr) (clien
 
 // REPL6: 25,000 allocations are listed page by page, in each format.
 func TestShellLongTable(t *testing.T) {
+	slow.Thorough(t)
 	slow.Sequential(t)
 	shellTest(t, func(t *testing.T, l *shellLauncher) {
 		const n = 25_000
@@ -360,6 +361,7 @@ func TestShellReceiptIsOfTheLastChange(t *testing.T) {
 // No arrangement of the words of an example causes a panic once the cluster has answered. TestPermutedArguments in package repl
 // covers more lines, up to their first request.
 func TestShellPermutedExamples(t *testing.T) {
+	slow.Thorough(t)
 	slow.Sequential(t)
 	t.Setenv("EDITOR", "")
 	t.Setenv("VISUAL", "")

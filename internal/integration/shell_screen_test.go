@@ -110,6 +110,7 @@ func TestTerminalShowsHoles(t *testing.T) {
 }
 
 func TestTerminalShowsOldRows(t *testing.T) {
+	slow.Thorough(t)
 	withListings(t, func(t *testing.T, l *shellLauncher) {
 		for _, fault := range []struct{ begin, end, owners, legend string }{
 			{"pause 0; pause 1", "resume 0; resume 1", "[0],[1],2", "nodes 0,1 are paused"},
@@ -157,6 +158,7 @@ func TestTerminalExplainsAnOutageFirst(t *testing.T) {
 
 // A long table is printed page by page. A later row with a wide cell must still fit, and no row or hole may be lost between pages.
 func TestTerminalShowsLongTables(t *testing.T) {
+	slow.Thorough(t)
 	withOneCompany(t, 3, func(t *testing.T, l *shellLauncher) {
 		const count = shellPage + 100
 		l.do(strings.Repeat("m 16;", 2*count) + "m 16 as " + strings.Repeat("n", 30))
@@ -180,7 +182,7 @@ func TestTerminalShowsLongTables(t *testing.T) {
 }
 
 func TestTerminalStatusStatesEachFaultOnce(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	for _, nodes := range []int{5, 20} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) { checkBriefStatus(t, nodes) })
 	}

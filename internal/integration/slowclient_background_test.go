@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // Each value takes longer to cross the link than a lock has for its renewal.
 func TestLockOutlastsTransfersOnSlowLink(t *testing.T) {
+	slow.Thorough(t)
 	for _, route := range slowRoutes {
 		t.Run(route.name, func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {

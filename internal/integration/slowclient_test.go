@@ -168,6 +168,7 @@ func onSlowLinks(t *testing.T, companies int, test func(*testing.T, *slowClient)
 func (c *slowClient) size() int { return min(max(3_000_000, 6*c.link.Bandwidth), 16_000_000) }
 
 func TestSlowClientCopiesFiles(t *testing.T) {
+	slow.Thorough(t)
 	onSlowLinks(t, 1, func(t *testing.T, c *slowClient) {
 		data := randomBytes(c.size())
 		at := c.allocate(len(data))
@@ -184,6 +185,7 @@ func TestSlowClientCopiesFiles(t *testing.T) {
 
 // Short rows are much longer in messages than in the file, so this test asks only that the link is busy with them.
 func TestSlowClientImportsShortRows(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		const rows, maxRowBytes = 150_000, 80
 		c := newSlowClient(t, directRoute, 20*megabit, 1)
@@ -222,6 +224,7 @@ func (c *slowClient) growDirectory() (epoch uint64, size int) {
 
 // Every late request refreshes the directory. Together they must fetch it once, even if none of them can wait for it.
 func TestSlowClientFetchesDirectoryOnce(t *testing.T) {
+	slow.Thorough(t)
 	for _, route := range slowRoutes {
 		for _, patience := range []time.Duration{time.Minute, 50 * time.Millisecond} {
 			testcluster.Subtest(t, fmt.Sprint(route.name, " for ", patience), func(t *testing.T) {
@@ -272,6 +275,7 @@ func TestSlowClientWritesRegisterOnce(t *testing.T) {
 
 // No frame is slow here. The queue is long because it has many, and the companies' connections compete for the link.
 func TestSlowClientWithManyShortRequests(t *testing.T) {
+	slow.Thorough(t)
 	const workers, rounds, size = 200, 3, 4000
 	for _, route := range slowRoutes {
 		testcluster.Subtest(t, route.name, func(t *testing.T) {

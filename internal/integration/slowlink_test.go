@@ -10,12 +10,14 @@ import (
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // A snapshot takes 8 s to send, and the leader would cut its log every 2 s. The writes need about 40% of the link.
 func TestNodeCatchesUpOverASlowLink(t *testing.T) {
+	slow.Thorough(t)
 	const size, bandwidth, writesPerSecond = 4 << 20, 512 << 10, 25
 	for _, disk := range []string{"kept", "wiped"} {
 		testcluster.Subtest(t, disk, func(t *testing.T) {

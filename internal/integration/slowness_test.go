@@ -16,6 +16,7 @@ import (
 	"dmalloc/client/admin"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/testing/memnet"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -85,6 +86,7 @@ func (c *slowCluster) write(at message.NodeID, clients int, pause, length time.D
 }
 
 func TestSlownessCausesNoElections(t *testing.T) {
+	slow.Thorough(t)
 	const ms = time.Millisecond
 	for name, x := range map[string]struct {
 		roundTrip time.Duration
@@ -149,6 +151,7 @@ func TestOneSlowSyncHasNoLastingEffect(t *testing.T) {
 }
 
 func TestLeadershipLeavesASlowDisk(t *testing.T) {
+	slow.Thorough(t)
 	for _, slow := range []time.Duration{80 * time.Millisecond, time.Second, 4 * time.Second} {
 		testcluster.Subtest(t, fmt.Sprint(slow), func(t *testing.T) {
 			c := startSlowCluster(t, 0)
@@ -199,6 +202,7 @@ func TestDistantLeaderKeepsItsLease(t *testing.T) {
 
 // Every feature has timeouts of its own.
 func TestFeaturesWorkInASlowCluster(t *testing.T) {
+	slow.Thorough(t)
 	for _, x := range []struct{ roundTrip, sync time.Duration }{{600 * time.Millisecond, 0}, {0, time.Second}} {
 		testcluster.Subtest(t, fmt.Sprintf("round trip %v, sync %v", x.roundTrip, x.sync), func(t *testing.T) {
 			c := startSlowCluster(t, x.roundTrip, testcluster.Companies(2))

@@ -134,6 +134,7 @@ func (c *fragile) newSnapshot() string {
 
 // The damaged page is still in the heap, so the undo snapshot shares it with the target.
 func TestDamagedRestoreIsRepairedFromTheHeap(t *testing.T) {
+	slow.Thorough(t)
 	for _, size := range []int{1 << 20, 10 << 20} {
 		testcluster.Subtest(t, fmt.Sprint(size), func(t *testing.T) {
 			c := newFragile(t, 1, size)
@@ -163,6 +164,7 @@ func TestDamagedRestoreIsRepairedFromOtherNodes(t *testing.T) {
 }
 
 func TestDamagedRestoreIsRefused(t *testing.T) {
+	slow.Thorough(t)
 	for _, nodes := range []int{1, 3} {
 		testcluster.Subtest(t, fmt.Sprint(nodes), func(t *testing.T) {
 			c := newFragile(t, nodes, 1<<20)
@@ -205,7 +207,7 @@ func TestDamagedChunkIsNotSharedByTheUndoSnapshot(t *testing.T) {
 }
 
 func TestDamagedFilesOfOneNodeAreRepaired(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	type damage struct {
 		files   string
 		how     testcluster.Damage
@@ -247,6 +249,7 @@ func TestDamagedFilesOfOneNodeAreRepaired(t *testing.T) {
 }
 
 func TestDamagedFilesOfAllNodesAreReported(t *testing.T) {
+	slow.Thorough(t)
 	for _, how := range []testcluster.Damage{testcluster.Delete, testcluster.Truncate, testcluster.Rot} {
 		testcluster.Subtest(t, string(how), func(t *testing.T) {
 			c := newFragile(t, 3, 256<<10)
@@ -313,6 +316,7 @@ func TestDeletedStoreOfARunningNodeIsReplaced(t *testing.T) {
 
 // The nodes have the index in their caches, so no lookup meets the damage. They must find it while they can still rescue the snapshots.
 func TestDamagedIndexIsFoundBehindTheCache(t *testing.T) {
+	slow.Thorough(t)
 	snap := func(c *fragile) { c.newSnapshot() }
 	check := func(c *fragile) {
 		testcluster.Must[snapshots.CheckResult](c.T)(c.Heap().CheckSnapshot(c.T.Context(), c.newSnapshot()))
@@ -352,7 +356,7 @@ func TestDamagedIndexIsFoundBehindTheCache(t *testing.T) {
 }
 
 func TestDamagedChunkIsFoundByTheScrub(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := newFragile(t, 1, 256<<10)
 		c.overwrite(len(c.saved))

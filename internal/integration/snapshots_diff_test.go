@@ -156,6 +156,7 @@ func differingLabels(a, b map[string]string) (labels []string) {
 // PAST2: Diff names exactly the things that look different after a restore, so it is empty if and only if a restore would
 // change nothing that users can see.
 func TestDiffIsWhatRestoreUndoes(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	slow.Sequential(t)
 	for seed := range uint64(2) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -26,6 +27,7 @@ func (c *fragile) wantSetAside() {
 }
 
 func TestDamagedIndexOfAllNodesBlocksNoBackup(t *testing.T) {
+	slow.Thorough(t)
 	for _, size := range []int{256 << 10, 2560 << 10} {
 		for _, how := range []testcluster.Damage{testcluster.Delete, testcluster.Rot} {
 			for _, first := range []string{"snap", "load"} {
@@ -54,6 +56,7 @@ func TestDamagedIndexOfAllNodesBlocksNoBackup(t *testing.T) {
 
 // The deleted files stay readable while the nodes have them open.
 func TestDamagedIndexOfAllRunningNodesIsRescued(t *testing.T) {
+	slow.Thorough(t)
 	for _, nodes := range []int{1, 3} {
 		testcluster.Subtest(t, fmt.Sprint(nodes), func(t *testing.T) {
 			c := newFragile(t, nodes, 256<<10)
@@ -72,6 +75,7 @@ func TestDamagedIndexOfAllRunningNodesIsRescued(t *testing.T) {
 }
 
 func TestDamagedSnapshotIsRepairedByALoad(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := newFragile(t, 3, 256<<10)
 		var file bytes.Buffer

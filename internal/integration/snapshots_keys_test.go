@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 )
 
 // Tables with more keys than one chunk or one log entry holds are snapshotted twice, dropped, read from the snapshot and restored.
 func TestSnapshotOfManyKeys(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		a := testcluster.NewAPI(t, 1)
 		for _, table := range []struct {

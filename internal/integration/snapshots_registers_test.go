@@ -13,6 +13,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -80,6 +81,7 @@ func diff(ctx context.Context, t *testing.T, heap *client.Heap, from, to string)
 
 // More registers than one page of a listing, and the extreme ones, move to a new cluster, although both heaps are full.
 func TestRegistersMoveToANewCluster(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		ctx := testContext(t)
 		small := func(s *message.Settings) { s.Memory = 4 << 20 }
@@ -125,6 +127,7 @@ func TestRegistersMoveToANewCluster(t *testing.T) {
 
 // A restore overwrites the registers of the snapshot, on every replica, and erases the others.
 func TestRestoreOverwritesRegisters(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		ctx := testContext(t)
 		a := testcluster.NewAPI(t, 3, testcluster.Companies(1), func(s *message.Settings) { s.RegisterReplicas = 3 })

@@ -11,6 +11,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -53,6 +54,7 @@ func TestAbandonedRestore(t *testing.T) {
 
 // A company without a majority costs a snapshot a few seconds and the others a second; it can be left out.
 func TestSnapWithout(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 5)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

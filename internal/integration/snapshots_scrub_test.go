@@ -13,6 +13,7 @@ import (
 	"dmalloc/client/snapshots"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -85,6 +86,7 @@ func corruptIndex(t *testing.T, n *node.Node) {
 // `snap check` finds flipped bits and repairs them from other nodes. If no node has a chunk, it names the lost
 // allocation.
 func TestScrubRepairsFlippedBits(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		h.ExpectDamage(0, 1, 2)

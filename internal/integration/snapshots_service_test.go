@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/server/snapshots"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -35,6 +36,7 @@ func askStore[T any](s *snapshots.Service, op message.Op, data []byte) (v T, err
 // Q1 and Q2: while others write, a snapshot shows the heap at one instant between the request and the reply, and all
 // owners store the same one.
 func TestSnapshotsAreConsistent(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -126,6 +128,7 @@ func TestSchedule(t *testing.T) {
 
 // A node reconciles its store with the list of snapshots, even if the directory never stops changing.
 func TestBusyDirectoryDoesNotStarveSnapshots(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		h, ctx := testcluster.New(t, 3), t.Context()
 		heap := h.Dial(0)

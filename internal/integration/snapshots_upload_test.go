@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -47,6 +48,7 @@ func readPast(ctx context.Context, t *testing.T, heap *client.Heap, id string, a
 
 // A snapshot moves through files into a cluster with fewer companies. What two snapshots share is transferred once.
 func TestExportAndUpload(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		from, to := testcluster.New(t, 3, testcluster.Companies(5)), testcluster.New(t, 4, testcluster.Companies(2))
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/core/stepping"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -145,6 +146,7 @@ func TestHoldDecidesAWrite(t *testing.T) {
 }
 
 func TestHoldHasABoundedQueue(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		x := holdCompany(t)
 		for range stepping.MaxPending / 2 {

@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/internal/testing/matrix"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -157,6 +158,7 @@ func TestDamagedListOfTablesLosesNothingOnASingleNode(t *testing.T) {
 
 // SNAPSHOTS3, RECEIPTS4
 func TestDamagedStoresWithTheOnlyCopiesAreKept(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := newReceiptCluster(t, 1)
 		ok(c.Heap().Snap(t.Context(), ""))(t)

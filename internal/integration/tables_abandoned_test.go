@@ -13,6 +13,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -127,6 +128,7 @@ func TestTransactOnADroppedTable(t *testing.T) {
 
 // Once the directory has forgotten a namespace, a new one of that name may place a document in another company.
 func TestForgottenNamespaceHasGreaterRevisions(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		ctx, h := t.Context(), testcluster.New(t, 1, testcluster.Companies(2)).Heap()
 		edit := func(id int) uint64 {
@@ -209,6 +211,7 @@ func TestDropSucceedsIfANodeIsFaster(t *testing.T) {
 }
 
 func TestDropSparesARestoredTable(t *testing.T) {
+	slow.Thorough(t)
 	for _, step := range []message.Op{message.CHANGE, message.SCAN, message.TABLEDROP} {
 		for _, who := range []string{"client", "keyed", "node"} {
 			testcluster.Subtest(t, fmt.Sprint(step, " ", who), func(t *testing.T) {

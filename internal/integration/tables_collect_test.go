@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // FENCE9
 func TestNodesCollectUnusedChunks(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		_, c := startNode(t, 2)
 		ctx, h := t.Context(), c.Dial(0)

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -52,6 +53,7 @@ func (c expiryCluster) wantGone(t *testing.T, table, key string) {
 }
 
 func TestExpiry(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for name, test := range map[string]func(expiryCluster, *testing.T){
 		"timer": expiryCluster.testTimer, "reads and conditions": expiryCluster.testReads, "refusals": expiryCluster.testRefusals,

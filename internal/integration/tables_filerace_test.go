@@ -87,7 +87,7 @@ func atMessage(h *client.Heap, n int64, outer, inner func()) bool {
 // An upload and a removal of the same content may overlap at any message. Neither of them, nor a later repetition, may delete the
 // chunks of a file that is listed.
 func TestOverlappingUploadAndRemovalKeepListedFilesWhole(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	t.Parallel()
 	for _, paused := range []string{"upload", "removal"} {
 		testcluster.Subtest(t, paused+" is paused", func(t *testing.T) { overlapEverywhere(newRacedFile(t, 2), paused, false) })

@@ -15,6 +15,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -148,6 +149,7 @@ func (p packedCluster) importRows(table string, rows int) {
 }
 
 func TestPackedTablePlacement(t *testing.T) {
+	slow.Thorough(t)
 	runPacked(t, "space", func(p packedCluster) {
 		p.create("small")
 		p.importRows("small", 300)
@@ -196,7 +198,10 @@ func TestPackedTablePlacement(t *testing.T) {
 }
 
 // REBALANCE6
-func TestPackedTablesFillTheCluster(t *testing.T) { fillWithTables(t, runPacked) }
+func TestPackedTablesFillTheCluster(t *testing.T) {
+	slow.Thorough(t)
+	fillWithTables(t, runPacked)
+}
 
 func fillWithTables(t *testing.T, run func(*testing.T, string, func(packedCluster))) {
 	run(t, "writers", func(p packedCluster) {
@@ -266,6 +271,7 @@ func TestPackedTableLeavesAFullCompany(t *testing.T) {
 
 // An import spreads its table before it writes, so no row moves.
 func TestPackedImport(t *testing.T) {
+	slow.Thorough(t)
 	const rows = 3 * packedCapacity * 9 / 10 / 1024
 	runPacked(t, "new table", func(p packedCluster) {
 		p.importRows("t", rows)

@@ -49,6 +49,7 @@ func TestPrefixes(t *testing.T) {
 }
 
 func TestPrefixesAtScale(t *testing.T) {
+	slow.Thorough(t)
 	slow.Sequential(t)
 	t.Parallel()
 	runPrefixTests(t, map[string]func(prefixFixture){"many keys": prefixFixture.manyKeys, "large values": prefixFixture.largeValues},

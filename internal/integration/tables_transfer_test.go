@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -47,6 +48,7 @@ func wantError(t *testing.T, err error, code message.Code, text string) {
 }
 
 func TestImportAndExport(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		a := testcluster.NewAPI(t, 3, testcluster.Companies(3))
 		ctx, h := t.Context(), a.Heap()

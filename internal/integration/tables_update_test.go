@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
 
 func TestKeyUpdates(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for name, test := range map[string]func(expiryCluster, *testing.T){
 		"increments": expiryCluster.testIncrements, "types": expiryCluster.testCounterTypes, "renewals": expiryCluster.testRenewals,

@@ -16,6 +16,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/faults"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -139,6 +140,7 @@ func goroutinesIn(function string) (n int) {
 }
 
 func TestWatch(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for name, test := range map[string]func(watchCluster, *testing.T){
 		"shared polls and reads": watchCluster.testSharing, "events": watchCluster.testEvents, "typed": watchCluster.testTyped,

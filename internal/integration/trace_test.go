@@ -137,7 +137,7 @@ func TestTraceWriteAndRead(t *testing.T) {
 }
 
 func TestTraceElectionAndCatchUp(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		s := newTraceShell(t, testcluster.Companies(1))
 		r := s.trace("lead all -\ntrace kill 0")

@@ -22,6 +22,7 @@ import (
 	"dmalloc/client/mem"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/testing/exports"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -270,6 +271,7 @@ func (f *scopeFixture) state() string {
 
 // SCOPE1, for every exported function and method. A new one fails this test until it refuses, or is listed as taking part.
 func TestEveryMethodJoinsOrRefuses(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		f := newScopeFixture(t)
 		names := withContext(t)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -17,6 +18,7 @@ import (
 // HOLD5: each snapshot that is taken while clients move money between companies has all of it, and so has the heap that is
 // restored meanwhile.
 func TestSnapshotsBetweenTransactions(t *testing.T) {
+	slow.Thorough(t)
 	testcluster.Run(t, func(t *testing.T) {
 		c := testcluster.New(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -11,6 +11,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/lab/workload"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 )
 
@@ -74,6 +75,7 @@ func (r *routeTracker) left() []string {
 }
 
 func TestEveryChangingRouteIsSentOrExempt(t *testing.T) {
+	slow.Thorough(t)
 	tracker, exempt := &routeTracker{unused: map[string]bool{}}, unsentRoutes()
 	for _, op := range web.Operations() {
 		route := op.Method + " " + op.Path

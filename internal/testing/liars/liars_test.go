@@ -20,7 +20,7 @@ func play(t *testing.T, first, count uint64) {
 }
 
 func TestHistories(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	play(t, 0, 1000)
 }
 

@@ -28,3 +28,12 @@ func Rounds(n int) int {
 	}
 	return n
 }
+
+// Thorough is Skip for a test that needs more than a second of processor time. It also skips the test without the tag thorough or long.
+func Thorough(t testing.TB) {
+	t.Helper()
+	Skip(t)
+	if !thorough {
+		t.Skip("slow; runs with -tags thorough")
+	}
+}

@@ -49,7 +49,7 @@ func (f *slowLog) Seek(offset int64, whence int) (int64, error) {
 
 // A company restarts although reading the last record of each log takes longer than an election timeout.
 func TestRestartWithALargeLastRecord(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	t.Parallel()
 	var cases sync.WaitGroup // they mostly sleep, so all run at once, however few cores there are
 	for name, c := range map[string]struct {

@@ -38,6 +38,7 @@ func (f meteredFile) ReadAt(p []byte, at int64) (int, error) {
 
 // The index of 512 MiB of pages fills the memtables several times. Looking up each new page must not read it again.
 func TestFirstSnapshotDoesNotRereadIndex(t *testing.T) {
+	slow.Thorough(t)
 	slow.Sequential(t)
 	const pages = 1 << 17
 	files := meteredFS{vfs.NewMem(), new(atomic.Int64)}

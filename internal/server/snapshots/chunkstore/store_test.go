@@ -216,7 +216,7 @@ func TestCompaction(t *testing.T) {
 
 // CHUNKSTORE1, CHUNKSTORE2: after a power failure between operations, the store has exactly the chunks that its labels refer to.
 func TestPowerCuts(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	for seed := range uint64(40) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		files := vfs.NewCrashableMem()

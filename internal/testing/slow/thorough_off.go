@@ -1,0 +1,5 @@
+//go:build !thorough && !long
+
+package slow
+
+const thorough = false
