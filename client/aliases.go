@@ -1,6 +1,7 @@
 package client
 
 import (
+	"dmalloc/internal/command/listing"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/observe/picture"
@@ -29,6 +30,8 @@ type (
 	Liar = health.Liar
 	// ReportRepair is a case of damage in a replica, as a Report lists it.
 	ReportRepair = health.Repair
+	// Outage lists the companies and nodes without which a listing must do.
+	Outage = listing.Outage
 	// Clock is how far a node's clock is ahead of this client's.
 	Clock = health.Clock
 

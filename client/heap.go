@@ -28,10 +28,20 @@ import (
 	"dmalloc/message"
 )
 
+// The parts that a node provides for its own client.
+type (
+	// Carrier delivers messages to nodes.
+	Carrier = rpc.Carrier
+	// LocalPages is a node's cache of leased pages.
+	LocalPages = memory.Local
+	// LocalRuns is a node's store of preallocated blocks.
+	LocalRuns = runs.Local
+)
+
 // Config is the configuration for New. Carrier and Directory are required, and the rest may be zero. Programs need no Config,
 // because Dial makes one.
 type Config struct {
-	Carrier   rpc.Carrier
+	Carrier   Carrier
 	Home      message.NodeID     // the user's node: it answers SQL and Log, and holds the leases
 	Directory *message.Directory // the initial directory
 	// States returns the state of the nodes' processes, as the launcher knows it; nil if there is no launcher.
@@ -62,10 +72,10 @@ type Config struct {
 	// as well; 0 means 30 ms. While all answers are slow, it waits longer.
 	Hedge time.Duration
 	// Local reads the pages that this process caches under leases; nil if it caches none.
-	Local memory.Local
+	Local LocalPages
 	// Runs allocates preallocated small blocks in this process; nil if the process is not a node. The client tests
 	// this field to find out whether it runs inside a node.
-	Runs runs.Local
+	Runs LocalRuns
 	// Pager is told which documents are watched; may be nil.
 	Pager DocumentPager
 	// Window is how many pieces of one large transfer are in flight at once; 0 means 8.

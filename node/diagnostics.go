@@ -1,12 +1,12 @@
 package node
 
 import (
-	"bytes"
 	"context"
+	"fmt"
 	"runtime"
 
 	"dmalloc/internal/server/company/tasks"
-	"dmalloc/internal/server/web/exposition"
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/message"
 )
 
@@ -21,10 +21,18 @@ func answerGoroutines(n *Node, m *message.Message, reply func(*message.Message))
 
 func answerMetrics(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.replyText(m, reply, func() []byte {
-		var b bytes.Buffer
-		n.writeMetrics(&b)
-		return exposition.Families(b.Bytes()) // groups the samples, and adds help texts and types
+		text, err := n.metricsText()
+		if err != nil {
+			text = fmt.Appendf(text, "# error: %q\n", err)
+		}
+		return text
 	})
+}
+
+func (n *Node) metricsText() ([]byte, error) {
+	var all metrics.Samples
+	n.addMetrics(&all)
+	return all.Text()
 }
 
 func answerJournal(n *Node, m *message.Message, reply func(*message.Message)) {

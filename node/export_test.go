@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"dmalloc/internal/server/observe/metrics"
 	"io"
 	"sync"
 
@@ -42,7 +43,11 @@ func (n *Node) Holder() *holder.Holder          { return n.holder }
 func (n *Node) Carrier() rpc.Carrier            { return host{n} }
 func (n *Node) Session() uint64                 { return n.session() }
 func (n *Node) Counters() []message.Counter     { return n.counters() }
-func (n *Node) WriteMetrics(w io.Writer)        { n.writeMetrics(w) }
+func (n *Node) AddMetrics(s *metrics.Samples)   { n.addMetrics(s) }
+func (n *Node) WriteMetrics(w io.Writer) {
+	text, _ := n.metricsText()
+	_, _ = w.Write(text)
+}
 
 // Cancel cancels the node's context, as Close does before it waits for the goroutines.
 func (n *Node) Cancel() { n.cancel() }

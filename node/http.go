@@ -85,7 +85,7 @@ func (n *Node) openWeb() (err error) {
 		// What it needs of this node.
 		Ready:           n.unready, // returns nil if the node is ready, and otherwise the reason
 		UnderReplicated: n.underReplicated,
-		Metrics:         n.writeMetrics,
+		Metrics:         n.addMetrics,
 		DropReply:       n.dropsReply,
 		OnChange:        func() { n.changedByOthers.Store(true) },
 		Audit:           n.audit,

@@ -2,11 +2,10 @@ package node
 
 import (
 	"cmp"
-	"fmt"
-	"io"
 
 	"dmalloc/internal/core/company/pagestore"
 	"dmalloc/internal/server/company/spill"
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
@@ -162,12 +161,14 @@ func gcPercentFor(u message.MemoryUse) int {
 
 func differsByStep(a, b uint64) bool { return max(a, b)-min(a, b) >= budgetStep }
 
-// writeMemoryMetrics writes u in the Prometheus text format.
-func writeMemoryMetrics(w io.Writer, u message.MemoryUse) {
+// addMemoryMetrics adds u.
+func addMemoryMetrics(out *metrics.Samples, u message.MemoryUse) {
 	for _, p := range u.Parts() {
-		fmt.Fprintf(w, "dmalloc_memory_bytes{part=%q} %d\n", p.Name, p.Bytes)
+		out.Add("dmalloc_memory_bytes", p.Bytes, "part", p.Name)
 	}
-	fmt.Fprintf(w, "dmalloc_spill_bytes %d\n", u.Spill)
-	fmt.Fprintf(w, "dmalloc_memory_resident_bytes %d\ndmalloc_memory_limit_bytes %d\ndmalloc_memory_heap_limit_bytes %d\ndmalloc_memory_cache_limit_bytes %d\n",
-		u.Resident, u.Limit, u.HeapLimit, u.CacheLimit)
+	out.Add("dmalloc_spill_bytes", u.Spill)
+	out.Add("dmalloc_memory_resident_bytes", u.Resident)
+	out.Add("dmalloc_memory_limit_bytes", u.Limit)
+	out.Add("dmalloc_memory_heap_limit_bytes", u.HeapLimit)
+	out.Add("dmalloc_memory_cache_limit_bytes", u.CacheLimit)
 }

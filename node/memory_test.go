@@ -1,11 +1,11 @@
 package node
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 	"testing"
 
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/message"
 )
 
@@ -77,12 +77,13 @@ func TestGCPercent(t *testing.T) {
 }
 
 func TestMemoryMetrics(t *testing.T) {
-	var b bytes.Buffer
-	writeMemoryMetrics(&b, message.MemoryUse{Pages: 3, Log: 4}.WithLimits(10, 20).WithResident(9))
+	var all metrics.Samples
+	addMemoryMetrics(&all, message.MemoryUse{Pages: 3, Log: 4}.WithLimits(10, 20).WithResident(9))
+	text, _ := all.Text()
 	for _, line := range []string{`dmalloc_memory_bytes{part="pages"} 3`, `dmalloc_memory_bytes{part="log"} 4`, `dmalloc_memory_bytes{part="other"} 2`,
-		"dmalloc_memory_resident_bytes 9", "dmalloc_memory_limit_bytes 201326622"} {
-		if !strings.Contains(b.String(), line+"\n") {
-			t.Errorf("%s is not in\n%s", line, &b)
+		"dmalloc_memory_resident_bytes 9", "dmalloc_memory_limit_bytes 2.01326622e+08"} {
+		if !strings.Contains(string(text), line+"\n") {
+			t.Errorf("%s is not in\n%s", line, text)
 		}
 	}
 }

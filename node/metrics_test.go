@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/internal/server/web"
-	"dmalloc/internal/server/web/exposition"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -23,7 +23,7 @@ func scrape(t *testing.T) string {
 	if _, err := n.Heap().Malloc(t.Context(), 100); err != nil {
 		t.Fatal(err)
 	}
-	s, err := web.New(web.Config{Heap: node.WebHeap(n.Heap()), Metrics: n.WriteMetrics})
+	s, err := web.New(web.Config{Heap: node.WebHeap(n.Heap()), Metrics: n.AddMetrics})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,8 +48,8 @@ func TestMetricsAreInFamilies(t *testing.T) {
 					t.Errorf("%s is there twice", name)
 				}
 				families[name], family, kind = true, name, ""
-				if short, ok := strings.CutPrefix(name, "dmalloc_"); ok && text == strings.ReplaceAll(strings.TrimSuffix(short, "_total"), "_", " ")+"." {
-					t.Errorf("%s has no help: write it into internal/server/web/exposition/help.go", name)
+				if text == "" {
+					t.Errorf("%s has no help: write it into internal/server/observe/metrics/help.go", name)
 				}
 				continue
 			}
@@ -187,7 +187,7 @@ func TestAlertsUseRealMetrics(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		served := scrape(t)
 		for _, name := range regexp.MustCompile(`dmalloc_\w+`).FindAllString(string(rules), -1) {
-			optional := exposition.Help[name] != "" && (strings.Contains(name, "_certificate_") || name == "dmalloc_backup_last_success_seconds")
+			optional := metrics.Help[name] != "" && (strings.Contains(name, "_certificate_") || name == "dmalloc_backup_last_success_seconds")
 			if !optional && !strings.Contains(served, "\n"+name+" ") && !strings.Contains(served, "\n"+name+"{") {
 				t.Errorf("an alert uses %s, which a node does not serve", name)
 			}

@@ -17,7 +17,7 @@ import (
 )
 
 // notCommands are the other lowercase words that begin a span in backticks: values, and programs that are not ours.
-var notCommands = strings.Fields("appendfsync brew bytes chmod cluster curl errors file-read file-read-discard host idle-etcd keep-miss keep-scan last leased-redis live majority picture " +
+var notCommands = strings.Fields("appendfsync brew bytes chmod cluster curl dmalloc-bench errors file-read file-read-discard go host idle-etcd keep-miss keep-scan last leased-redis live majority picture " +
 	"readonly custom register-reads-quorum remote room ssh sudo systemctl text timeout ulimit writes-raw-groups writes-raw-one")
 
 var (

@@ -29,33 +29,42 @@ func docsCommand() *cobra.Command {
 				fmt.Print(message.ErrorsMarkdown())
 				return nil
 			}
-			if args[0] != "markdown" { // `docs man` does not get here, because it is a subcommand (manCommand)
+			write := map[string]func(*cobra.Command, string) error{"man": writeManPages, "markdown": writeMarkdownPages}[args[0]]
+			if write == nil {
 				return usage("unknown kind of documentation %q: expected man, markdown, commands or errors", args[0])
 			}
 			if len(args) != 2 {
-				return usage("`dmalloc docs markdown` requires an output directory")
+				return usage("`dmalloc docs %s` requires an output directory", args[0])
 			}
 			if err := os.MkdirAll(args[1], 0o755); err != nil {
 				return exit{exitFailed, err}
 			}
-			return writeMarkdownPages(cmd.Root(), args[1])
+			if err := write(cmd.Root(), args[1]); err != nil {
+				return exit{exitFailed, err}
+			}
+			return nil
 		},
 	}
 	return cmd
 }
 
-// writeMarkdownPages writes a page for cmd, and one for each command below it. Unlike doc.GenMarkdownTree, it leaves read-only files
-// alone.
-func writeMarkdownPages(cmd *cobra.Command, dir string) error {
+// writeMarkdownPages writes a page for each command. Unlike doc.GenMarkdownTree, it leaves read-only files alone.
+func writeMarkdownPages(root *cobra.Command, dir string) error {
+	return eachPage(root, func(cmd *cobra.Command) error {
+		name := strings.ReplaceAll(cmd.CommandPath(), " ", "_") + ".md" // as in the links between the pages
+		return repl.ReplaceFile(filepath.Join(dir, name), func(w io.Writer) error { return doc.GenMarkdown(cmd, w) })
+	})
+}
+
+// eachPage calls write for cmd, and for each command below it that users see.
+func eachPage(cmd *cobra.Command, write func(*cobra.Command) error) error {
 	for _, sub := range cmd.Commands() {
 		if !sub.IsAvailableCommand() || sub.IsAdditionalHelpTopicCommand() {
 			continue
 		}
-		if err := writeMarkdownPages(sub, dir); err != nil {
+		if err := eachPage(sub, write); err != nil {
 			return err
 		}
 	}
-
-	name := strings.ReplaceAll(cmd.CommandPath(), " ", "_") + ".md" // as in the links between the pages
-	return repl.ReplaceFile(filepath.Join(dir, name), func(w io.Writer) error { return doc.GenMarkdown(cmd, w) })
+	return write(cmd)
 }

@@ -144,15 +144,13 @@ type group struct {
 const docsGroup = "Documentation"
 
 func groups() []group {
-	docs := docsCommand()
-	docs.AddCommand(manCommand())
 	return []group{
 		{"Run a cluster", []*cobra.Command{upCommand(), shellCommand(), downCommand(), nodeCommand(), certsCommand()}},
 		{"Run programs on the heap", []*cobra.Command{runCommand(), preloadCommand(), lockCommand()}},
 		{"Back up and verify data", []*cobra.Command{snapCommand(), verifyCommand(), witnessCommand(), docCommand()}},
 		{"Monitor and troubleshoot", []*cobra.Command{statusCommand(), topCommand(), doctorCommand(), sysdumpCommand()}},
 		{"Test and benchmark", []*cobra.Command{drillCommand(), benchCommand()}},
-		{docsGroup, []*cobra.Command{docs}},
+		{docsGroup, []*cobra.Command{docsCommand()}},
 	}
 }
 

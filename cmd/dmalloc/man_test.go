@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"dmalloc/repl"
 )
@@ -24,13 +25,23 @@ func TestManPages(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		return string(b)
+		return strings.NewReplacer(`\fB`, "", `\fR`, "", `\fP`, "", `\fI`, "", `\&`, "", `\-`, "-", `\\`, `\`).Replace(string(b))
 	}
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {
 		text := page(pageName(cmd) + ".1")
-		if !strings.Contains(text, " 1970-01-02 ") {
-			t.Errorf("the page of %s is not of the day that SOURCE_DATE_EPOCH gives", cmd.CommandPath())
+		if !strings.Contains(text, "Jan 1970") {
+			t.Errorf("the page of %s is not of the month that SOURCE_DATE_EPOCH gives", cmd.CommandPath())
+		}
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden && !strings.Contains(text, "--"+f.Name) {
+				t.Errorf("the page of %s lacks --%s", cmd.CommandPath(), f.Name)
+			}
+		})
+		for _, word := range strings.Fields(strings.ReplaceAll(cmd.Long, "`", "")) {
+			if !strings.Contains(text, word) {
+				t.Errorf("the page of %s lacks the word %s", cmd.CommandPath(), word)
+			}
 		}
 		for _, c := range cmd.Commands() {
 			if c.IsAvailableCommand() && c.Name() != "help" && c.Name() != "completion" {
@@ -44,7 +55,7 @@ func TestManPages(t *testing.T) {
 	walk(root())
 	shell := page(shellPage + ".7")
 	for _, example := range repl.Examples() {
-		if !strings.Contains(shell, `\fB`+roffEscaper.Replace(example)+`\fR`) {
+		if !strings.Contains(shell, example) {
 			t.Errorf("%s does not show %q", shellPage, example)
 		}
 	}

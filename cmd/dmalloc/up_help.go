@@ -12,7 +12,7 @@ import (
 	tty "dmalloc/internal/core/terminal"
 )
 
-// flagGroup is a section of a command's help and of its man page.
+// flagGroup is a section of a command's help.
 type flagGroup struct{ title, names string }
 
 // upFlagGroups has every flag of `up` exactly once. The first group is what a newcomer needs, and must fit the first screen.

@@ -17,13 +17,9 @@ func TestEveryFlagOfUpHasOneGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	man := commandManual(up, "")
 	up.Flags().VisitAll(func(f *pflag.Flag) {
 		if n := len(regexp.MustCompile(`(?m)^  (-., |    )--`+f.Name+" ").FindAllString(help.String(), -1)); n != 1 {
 			t.Errorf("the help lists --%s %d times; put it in one of upFlagGroups", f.Name, n)
-		}
-		if !strings.Contains(man, roffEscaper.Replace("--"+f.Name)) {
-			t.Errorf("the man page lacks --%s", f.Name)
 		}
 	})
 	if !strings.Contains(strings.Join(strings.Split(help.String(), "\n")[:6], "\n"), "-n, --nodes") {

@@ -84,7 +84,6 @@ var sharedModules = []string{
 	"github.com/prometheus/client_model",
 	"github.com/prometheus/common",
 	"github.com/prometheus/procfs",
-	"google.golang.org/grpc",
 	"google.golang.org/protobuf",
 
 	// The operating system and goroutines.

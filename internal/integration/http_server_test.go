@@ -3,14 +3,13 @@ package integration_test
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -36,7 +35,7 @@ func newHTTPServer(t *testing.T, l *shellLauncher, heap web.Heap, node message.N
 	t.Helper()
 	l.do("m 100")
 	s := testcluster.Must[*web.Server](t)(web.New(web.Config{Node: node, Heap: heap, Control: l, Graph: l.conn.Graph,
-		Metrics: func(w io.Writer) { fmt.Fprintln(w, "node_says 1") }}))
+		Metrics: func(s *metrics.Samples) { s.Add("node_says", 1) }}))
 	t.Cleanup(func() { _ = s.Close(context.Background()) })
 	return &httpServer{l, s}
 }

@@ -2,6 +2,7 @@ package launcher
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,103 +11,109 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the graph that a dotParser builds, and turns it into a Topology. A file that numbers all its nodes, and has a
+// This file has the graph that a DOT file describes, and turns it into a Topology. A file that numbers all its nodes, and has a
 // node 0, gives their IDs itself. In any other file, the nodes get their IDs in order of appearance.
 
 // vertex is a node of the graph, numbered in order of appearance.
 type vertex int
 
-// edgeAt records the line of an edge's first occurrence, for the error if it is repeated with a different latency.
-type edgeAt struct {
-	latency time.Duration
-	line    int
+// dotGraph collects the nodes and edges of a file.
+type dotGraph struct {
+	name     string                      // of the file, for errors
+	vertices []string                    // the name of each node, as it is first written
+	index    map[string]vertex           // by name
+	edges    map[[2]vertex]time.Duration // the latencies by the ends of their edges, with the earlier one first
+	warnings []string
+}
+
+func (g *dotGraph) errorf(format string, args ...any) error {
+	return message.Errorf(message.InvalidArgument, "%s: %s", g.name, fmt.Sprintf(format, args...))
 }
 
 // isNumber reports whether a node's name consists of digits.
 func isNumber(name string) bool { return name != "" && strings.Trim(name, "0123456789") == "" }
 
-// vertexAt returns the node that t names, and adds it if it is new.
-func (p *dotParser) vertexAt(t token) (vertex, error) {
-	name := t.text
+// vertexNamed returns a node, and adds it if it is new.
+func (g *dotGraph) vertexNamed(written string) (vertex, error) {
+	name := written
 	if isNumber(name) {
 		name = cmp.Or(strings.TrimLeft(name, "0"), "0")
 	}
-	if v, known := p.index[name]; known {
+	if v, known := g.index[name]; known {
 		return v, nil
 	}
-	if len(p.vertices) == message.MaxNodes {
-		return 0, p.errorAt(t, "node %s is one too many: a cluster has at most %d nodes", t, message.MaxNodes)
+	if len(g.vertices) == message.MaxNodes {
+		return 0, g.errorf("node %s is one too many: a cluster has at most %d nodes", message.Quote(written), message.MaxNodes)
 	}
 
-	p.index[name] = vertex(len(p.vertices))
-	p.vertices = append(p.vertices, t)
-	return p.index[name], nil
+	g.index[name] = vertex(len(g.vertices))
+	g.vertices = append(g.vertices, written)
+	return g.index[name], nil
 }
 
 // nameOf returns a node's name for an error.
-func (p *dotParser) nameOf(v vertex) string {
-	t := p.vertices[v]
-	if _, err := strconv.ParseUint(t.text, 10, 32); err == nil {
-		return t.text
+func (g *dotGraph) nameOf(v vertex) string {
+	name := g.vertices[v]
+	if _, err := strconv.ParseUint(name, 10, 32); err == nil {
+		return name
 	}
-	return t.String()
+	return message.Quote(name)
 }
 
-// edge adds an edge. It may be repeated, but only with the same latency. t is the position for errors.
-func (p *dotParser) edge(t token, a, b vertex, latency time.Duration) error {
-	if a == b {
-		return p.errorAt(t, "node %s cannot have an edge to itself", p.nameOf(a))
-	}
-
-	ends := [2]vertex{min(a, b), max(a, b)}
-	have, ok := p.edges[ends]
-	if ok && have.latency != latency {
-		return p.errorAt(t, "edge %s -- %s has latency %s here, but %s on line %d",
-			p.nameOf(ends[0]), p.nameOf(ends[1]), latency, have.latency, have.line)
-	}
-	if !ok {
-		p.edges[ends] = edgeAt{latency, t.line}
+// connect adds an edge from each node of one group to each of another. An edge may be repeated, but only with the same latency.
+func (g *dotGraph) connect(from, to []vertex, latency time.Duration) error {
+	for _, a := range from {
+		for _, b := range to {
+			if a == b {
+				return g.errorf("node %s cannot have an edge to itself", g.nameOf(a))
+			}
+			ends := [2]vertex{min(a, b), max(a, b)}
+			if have, ok := g.edges[ends]; ok && have != latency {
+				return g.errorf("edge %s -- %s has the latencies %s and %s; remove one", g.nameOf(ends[0]), g.nameOf(ends[1]), have, latency)
+			}
+			g.edges[ends] = latency
+		}
 	}
 	return nil
 }
 
 // topology returns the parsed graph as the topology of n nodes, or of as many as it has if n is 0.
-func (p *dotParser) topology(n int) (t Topology, err error) {
-	t.Warnings = p.warnings
-	_, hasZero := p.index["0"]
-	hasName := slices.ContainsFunc(p.vertices, func(t token) bool { return !isNumber(t.text) })
+func (g *dotGraph) topology(n int) (t Topology, err error) {
+	t.Warnings = g.warnings
+	_, hasZero := g.index["0"]
+	hasName := slices.ContainsFunc(g.vertices, func(name string) bool { return !isNumber(name) })
 
 	var ids []message.NodeID // by vertex
-	if len(p.vertices) == 0 || (hasZero && !hasName) {
-		ids, t.Nodes, err = p.givenIDs(n)
+	if len(g.vertices) == 0 || (hasZero && !hasName) {
+		ids, t.Nodes, err = g.givenIDs(n)
 	} else {
-		ids, t.Names, err = p.assignIDs(n)
+		ids, t.Names, err = g.assignIDs(n)
 		t.Nodes = len(ids)
 	}
 	if err != nil {
 		return t, err
 	}
 
-	t.Edges = make([]message.Edge, 0, len(p.edges))
-	for ends, e := range p.edges {
+	t.Edges = make([]message.Edge, 0, len(g.edges))
+	for ends, latency := range g.edges {
 		a, b := ids[ends[0]], ids[ends[1]]
-		t.Edges = append(t.Edges, message.Edge{A: min(a, b), B: max(a, b), LatencyUS: e.latency.Microseconds()})
+		t.Edges = append(t.Edges, message.Edge{A: min(a, b), B: max(a, b), LatencyUS: latency.Microseconds()})
 	}
 	slices.SortFunc(t.Edges, func(a, b message.Edge) int {
 		return cmp.Or(cmp.Compare(a.A, b.A), cmp.Compare(a.B, b.B))
 	})
-	return t, t.checkConnected(p.name)
+	return t, t.checkConnected(g.name)
 }
 
 // givenIDs takes the nodes' names as their IDs. It also returns the number of nodes, which is n unless that is 0.
-func (p *dotParser) givenIDs(n int) (ids []message.NodeID, nodes int, err error) {
+func (g *dotGraph) givenIDs(n int) (ids []message.NodeID, nodes int, err error) {
 	limit := cmp.Or(n, message.MaxNodes)
 	nodes = max(n, 1)
-	for v, t := range p.vertices {
-		id, err := strconv.Atoi(t.text)
+	for v, name := range g.vertices {
+		id, err := strconv.Atoi(name)
 		if err != nil || id >= limit {
-			return nil, 0, p.errorAt(t, "node %s does not exist: a cluster of %d nodes has ids 0 to %d; start more nodes with -n",
-				p.nameOf(vertex(v)), limit, limit-1)
+			return nil, 0, g.errorf("node %s does not exist: a cluster of %d nodes has ids 0 to %d; start more nodes with -n",
+				g.nameOf(vertex(v)), limit, limit-1)
 		}
 		ids = append(ids, message.NodeID(id))
 		nodes = max(nodes, id+1)
@@ -115,16 +122,15 @@ func (p *dotParser) givenIDs(n int) (ids []message.NodeID, nodes int, err error)
 }
 
 // assignIDs gives the nodes IDs in order of appearance, and returns their names too. There must be n of them, unless n is 0.
-func (p *dotParser) assignIDs(n int) (ids []message.NodeID, names []string, err error) {
-	if n != 0 && n != len(p.vertices) {
+func (g *dotGraph) assignIDs(n int) (ids []message.NodeID, names []string, err error) {
+	if n != 0 && n != len(g.vertices) {
 		return nil, nil, message.Errorf(message.InvalidArgument,
-			"%s has %d nodes, but the cluster has %d; omit the number of nodes, or change the graph", p.name, len(p.vertices), n)
+			"%s has %d nodes, but the cluster has %d; omit the number of nodes, or change the graph", g.name, len(g.vertices), n)
 	}
-	for v, t := range p.vertices {
+	for v := range g.vertices {
 		ids = append(ids, message.NodeID(v))
-		names = append(names, t.text)
 	}
-	return ids, names, nil
+	return ids, g.vertices, nil
 }
 
 // checkConnected returns an error unless the graph is connected. file is used only in errors.

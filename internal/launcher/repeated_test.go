@@ -35,20 +35,20 @@ func TestHostfileEntriesThatDisagree(t *testing.T) {
 
 func TestTopologyEntriesThatDisagree(t *testing.T) {
 	for _, c := range []struct{ layout, a, b, separator string }{
-		{"%s", "0 -- 1 [latency=1ms]", "0 -- 1 [latency=2ms]", ";"},
-		{"%s", "0 -- 1 [latency=1ms]", "1 -- 0 [latency=2ms]", ";"},
-		{"%s", "0 -- 1 [latency=1ms]", "0 -- 1", ";"},
-		{"%s", "0 -- 1 [latency=1ms]", "{ edge [latency=2ms]; 0 -- {1} }", ";"},
-		{"0 -- 1 [%s]", "latency=1ms", "latency=2ms", ","},
-		{"0 -- 1 %s", "[latency=1ms]", "[latency=2ms]", ""},
-		{"edge [%s]; 0 -- 1", "latency=1ms", "latency=2ms", ","},
+		{"%s", "0 -- 1 [latency=\"1ms\"]", "0 -- 1 [latency=\"2ms\"]", ";"},
+		{"%s", "0 -- 1 [latency=\"1ms\"]", "1 -- 0 [latency=\"2ms\"]", ";"},
+		{"%s", "0 -- 1 [latency=\"1ms\"]", "0 -- 1", ";"},
+		{"%s", "0 -- 1 [latency=\"1ms\"]", "{ edge [latency=\"2ms\"]; 0 -- {1} }", ";"},
+		{"0 -- 1 [%s]", "latency=\"1ms\"", "latency=\"2ms\"", ","},
+		{"0 -- 1 %s", "[latency=\"1ms\"]", "[latency=\"2ms\"]", ""},
+		{"edge [%s]; 0 -- 1", "latency=\"1ms\"", "latency=\"2ms\"", ","},
 	} {
 		graph := func(order, a, b string) string {
 			return "graph { " + fmt.Sprintf(c.layout, fmt.Sprintf(order, a, b, c.separator)) + " }"
 		}
 		for _, order := range bothOrders {
 			text := graph(order, c.a, c.b)
-			if got, err := ParseTopology("net.dot", text, 2); err == nil || !strings.Contains(err.Error(), "here, but") {
+			if got, err := ParseTopology("net.dot", text, 2); err == nil || !strings.Contains(err.Error(), "has the latencies") {
 				t.Errorf("%s: got %v, %v; want a refusal that names both latencies", text, got, err)
 			}
 		}

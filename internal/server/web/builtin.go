@@ -1,13 +1,12 @@
 package web
 
 import (
-	"bytes"
 	"context"
 	"net/http"
 	"net/http/pprof"
 	"slices"
 
-	"dmalloc/internal/server/web/exposition"
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/message"
 )
 
@@ -124,12 +123,12 @@ func listRoutes(_ context.Context, c *Call, _ Heap) (index, error) {
 
 // getMetrics collects all samples before any is sent, so that the response is either complete or an error.
 func getMetrics(_ context.Context, c *Call, _ Heap) ([]byte, error) {
-	var b bytes.Buffer
-	c.s.stats.set.WritePrometheus(&b) // the HTTP server's own metrics; those of the node follow
+	var all metrics.Samples
+	c.s.stats.addMetrics(&all)
 	if c.s.cfg.Metrics != nil {
-		c.s.cfg.Metrics(&b)
+		c.s.cfg.Metrics(&all)
 	}
-	return exposition.Families(b.Bytes()), nil // groups the samples, and adds their help and types
+	return all.Text()
 }
 
 func healthz(_ context.Context, c *Call, _ Heap) (healthCheck, error) {

@@ -180,7 +180,7 @@ func (s *Server) run(c *Call) (err error) {
 		if cause == nil {
 			return
 		}
-		s.stats.panics.Inc()
+		s.stats.panics.Add(1)
 		err = fmt.Errorf("panic: %v", cause)
 		s.cfg.Report(err, debug.Stack())
 	}()

@@ -1,13 +1,13 @@
 package web
 
 import (
-	"fmt"
+	"maps"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 
-	"github.com/VictoriaMetrics/metrics"
-
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/internal/sys/syncmap"
 )
 
@@ -16,10 +16,10 @@ const noRoute = "none"
 
 // stats counts and times requests by route and status. No label comes from client input, so cardinality is bounded.
 type stats struct {
-	set    *metrics.Set
-	panics *metrics.Counter
-	times  map[string]*metrics.PrometheusHistogram // by route
-	series syncmap.Map                             // *series by outcome, which saves formatting a name for each request
+	panics atomic.Uint64
+	gauges map[string]func() float64 // by name
+	counts syncmap.Map               // *atomic.Uint64 by outcome
+	times  map[*Route]metrics.Histogram
 }
 
 // outcome is a route and the status of its response; 0 if the response was truncated.
@@ -28,29 +28,41 @@ type outcome struct {
 	status int
 }
 
-// series holds the metrics of one outcome.
-type series struct {
-	count *metrics.Counter
-	time  *metrics.PrometheusHistogram // nil without a route
-}
+// timeBuckets are the upper bounds, in seconds, of the buckets of request times.
+var timeBuckets = []float64{0.0001, 0.0004, 0.0016, 0.0064, 0.0256, 0.1024, 0.4096, 1.6384, 6.5536, 26.2144}
 
 func newStats(routes []Route, g *gate, features []Feature, streams *streams) *stats {
-	s := &stats{set: metrics.NewSet(), times: map[string]*metrics.PrometheusHistogram{}}
-	s.panics = s.set.NewCounter("dmalloc_http_panics_total")
-	s.set.NewGauge("dmalloc_http_requests_open", func() float64 { return float64(g.open()) })
-	for _, f := range features {
-		for name, value := range f.Gauges {
-			s.set.NewGauge(name, value)
-		}
+	s := &stats{times: map[*Route]metrics.Histogram{}}
+	s.gauges = map[string]func() float64{
+		"dmalloc_http_requests_open":    func() float64 { return float64(g.open()) },
+		"dmalloc_http_document_streams": func() float64 { return float64(streams.count()) },
 	}
-	s.set.NewGauge("dmalloc_http_document_streams", func() float64 { return float64(streams.count()) })
-
-	bounds := metrics.ExponentialBuckets(0.0001, 4, 10) // 0.1 ms to 26 s
+	for _, f := range features {
+		maps.Copy(s.gauges, f.Gauges)
+	}
 	for i := range routes {
-		label := routes[i].label()
-		s.times[label] = s.set.NewPrometheusHistogramExt(fmt.Sprintf("dmalloc_http_request_seconds{route=%q}", label), bounds)
+		s.times[&routes[i]] = metrics.NewHistogram("dmalloc_http_request_seconds", timeBuckets, "route", routes[i].label())
 	}
 	return s
+}
+
+// addMetrics adds the HTTP server's own samples.
+func (s *stats) addMetrics(out *metrics.Samples) {
+	out.Add("dmalloc_http_panics_total", s.panics.Load())
+	for name, value := range s.gauges {
+		out.Add(name, value())
+	}
+	for _, h := range s.times {
+		out.AddObserved(h)
+	}
+	for key, count := range s.counts.Range {
+		o := key.(outcome)
+		code := "cut"
+		if o.status != 0 {
+			code = strconv.Itoa(o.status)
+		}
+		out.Add("dmalloc_http_requests_total", count.(*atomic.Uint64).Load(), "route", o.route.label(), "code", code)
+	}
 }
 
 // label returns the route's name in metrics and messages. The route may be nil.
@@ -71,21 +83,12 @@ func (s *stats) observe(rt *Route, status int, took time.Duration, cut bool) {
 		o.status = http.StatusOK // net/http sends it for a handler that wrote nothing
 	}
 
-	// The first request with an outcome creates its metrics.
-	known, ok := s.series.Load(o)
+	count, ok := s.counts.Load(o)
 	if !ok {
-		code := "cut"
-		if !cut {
-			code = strconv.Itoa(o.status)
-		}
-		name := fmt.Sprintf("dmalloc_http_requests_total{route=%q,code=%q}", rt.label(), code)
-		known = &series{count: s.set.GetOrCreateCounter(name), time: s.times[rt.label()]}
-		s.series.Store(o, known)
+		count, _ = s.counts.LoadOrStore(o, new(atomic.Uint64))
 	}
-
-	m := known.(*series)
-	m.count.Inc()
-	if m.time != nil {
-		m.time.Update(took.Seconds())
+	count.(*atomic.Uint64).Add(1)
+	if h := s.times[rt]; h != nil {
+		h.Observe(took.Seconds())
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"io"
 	"log"
 	"log/slog"
 	"net"
@@ -15,6 +14,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/server/observe/audit"
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/internal/sys/spool"
 	"dmalloc/internal/sys/syncmap"
 	"dmalloc/internal/sys/wait"
@@ -93,7 +93,7 @@ type Config struct {
 
 	UnderReplicated func() []UnderReplicated // companies with fewer live owners than they should have; may be nil
 	Ready           func() error             // nil error: ready; otherwise which company has no leader
-	Metrics         func(io.Writer)          // writes the node's samples in the Prometheus text format
+	Metrics         func(*metrics.Samples)   // adds the node's samples
 
 	Listener net.Listener // Serve accepts here, and Close closes it
 	Messages net.Listener // the node's other port, which is only named in errors; may be nil

@@ -5,13 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"dmalloc/client/control"
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/message"
 )
 
@@ -31,7 +31,7 @@ func newServer(t testing.TB, change func(*Config)) (*Server, *stubHeap) {
 	})
 	cfg := Config{Heap: h, Control: &launcher, Node: 2, Names: []string{"Heap.Example."},
 		Graph:   func(_ context.Context, what string) (string, error) { return "graph " + what + " {}\n", nil },
-		Metrics: func(w io.Writer) { fmt.Fprintln(w, "node_says 1") }}
+		Metrics: func(s *metrics.Samples) { s.Add("node_says", 1) }}
 	if change != nil {
 		change(&cfg)
 	}

@@ -44,8 +44,11 @@ func clusterLimits() area {
 			}
 			return network(u, padded("graph net { 0 }", n))
 		}},
-		{what: "subgraph nesting depth in a topology file", source: "internal/launcher maxDepth", beyond: notStarted, try: func(u *user, n int) refusal {
+		{what: "subgraphs in a topology file", source: "internal/launcher maxSubgraphs", beyond: notStarted, try: func(u *user, n int) refusal {
 			return network(u, "graph net {"+nested("{", "0", "}", n)+"}")
+		}},
+		{what: "edge operators (`--`) in a topology file", source: "internal/launcher maxEdges", beyond: notStarted, onlyBeyond: true, try: func(u *user, n int) refusal {
+			return network(u, "graph net {"+strings.Repeat("0--1 ", min(n, 4<<20))+"}")
 		}},
 		{what: "link latency in a topology file", source: "internal/launcher maxLatency", unit: inNanoseconds, beyond: notStarted, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return network(u, fmt.Sprintf(`graph net { 0 -- 1 [latency="%dms"] }`, n))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
+	"go/types"
 	"path"
 	"regexp"
 	"slices"
@@ -56,6 +57,8 @@ var heavy = []struct{ prefix, unit string }{
 	{"github.com/olekukonko/tablewriter", "repl"},
 	{"charm.land/bubbletea", "repl"},
 	{"github.com/emicklei/dot", "dotgen"},
+	{"gonum.org/v1/gonum", "internal/launcher"},
+	{"github.com/prometheus", "internal/server/observe/metrics"},
 	{"github.com/fxamacker/cbor", "internal/core/tables"},
 	{"github.com/hashicorp/memberlist", "internal/server/cluster/member"},
 	{"github.com/tetratelabs/wazero", "internal/server/programs/job"},
@@ -219,15 +222,24 @@ func aliases(all []source) (complaints []string) {
 	return complaints
 }
 
-// isWiring reports whether decl is the Backend or Config of a feature package. Only package client provides those.
+// layers are the types on which the features of the client are built. Only dmalloc's own code passes them around.
+var layers = []string{"rpc.Client", "kv.Store", "memory.Client"}
+
+// isWiring reports whether decl connects a feature package to the rest of dmalloc: it is a Config, or a function that takes a layer.
 func isWiring(dir string, decl ast.Decl) bool {
-	d, ok := decl.(*ast.GenDecl)
-	if !ok || d.Tok != token.TYPE || len(d.Specs) != 1 || path.Dir(dir) != "client" || dir == "client/copy" || dir == "client/mem" {
+	if path.Dir(dir) != "client" || dir == "client/copy" || dir == "client/mem" {
 		return false
 	}
-	name := d.Specs[0].(*ast.TypeSpec).Name.Name
-	return name == "Backend" || name == "Config"
+	switch d := decl.(type) {
+	case *ast.FuncDecl:
+		return slices.ContainsFunc(d.Type.Params.List, func(f *ast.Field) bool { return isLayer(f.Type) })
+	case *ast.GenDecl:
+		return d.Tok == token.TYPE && len(d.Specs) == 1 && d.Specs[0].(*ast.TypeSpec).Name.Name == "Config"
+	}
+	return false
 }
+
+func isLayer(t ast.Expr) bool { return slices.Contains(layers, strings.TrimPrefix(types.ExprString(t), "*")) }
 
 // exported are the parts of a declaration that another package sees: signatures, and the exported fields and
 // methods of exported types.
@@ -254,7 +266,8 @@ func exported(decl ast.Decl) (parts []ast.Node) {
 				continue
 			}
 			for _, m := range members.List {
-				if len(m.Names) == 0 || slices.ContainsFunc(m.Names, (*ast.Ident).IsExported) {
+				isVisible := len(m.Names) == 0 || slices.ContainsFunc(m.Names, (*ast.Ident).IsExported)
+				if isVisible && !isLayer(m.Type) {
 					parts = append(parts, m.Type)
 				}
 			}

@@ -1,11 +1,10 @@
 package stats
 
 import (
-	"fmt"
-	"io"
 	"maps"
 	"sync"
 
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/message"
 )
 
@@ -47,17 +46,17 @@ func (c *Repairs) Record(r message.Repair) (first bool) {
 	return first
 }
 
-// WritePrometheus writes the counts, and how many of the listed cases are at each stage before completion.
-func (c *Repairs) WritePrometheus(w io.Writer, listed []message.Repair) {
+// AddMetrics adds the counts, and how many of the listed cases are at each stage before completion.
+func (c *Repairs) AddMetrics(out *metrics.Samples, listed []message.Repair) {
 	c.mu.Lock()
 	found, repaired := maps.Clone(c.found), maps.Clone(c.repaired)
 	c.mu.Unlock()
 
 	for _, by := range finders {
-		fmt.Fprintf(w, "dmalloc_damage_found_total{by=%q} %d\n", by, found[by])
+		out.Add("dmalloc_damage_found_total", found[by], "by", string(by))
 	}
 	for _, stage := range completeStages {
-		fmt.Fprintf(w, "dmalloc_repairs_total{method=%q} %d\n", stage, repaired[stage])
+		out.Add("dmalloc_repairs_total", repaired[stage], "method", string(stage))
 	}
 
 	atStage := map[message.RepairStage]int{}
@@ -65,6 +64,6 @@ func (c *Repairs) WritePrometheus(w io.Writer, listed []message.Repair) {
 		atStage[r.Stage]++
 	}
 	for _, stage := range openStages {
-		fmt.Fprintf(w, "dmalloc_replicas_damaged{stage=%q} %d\n", stage, atStage[stage])
+		out.Add("dmalloc_replicas_damaged", atStage[stage], "stage", string(stage))
 	}
 }

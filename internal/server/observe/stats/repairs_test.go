@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"dmalloc/internal/server/observe/metrics"
 	"strings"
 	"testing"
 
@@ -25,8 +26,9 @@ func TestRepairsCountEachCaseOnce(t *testing.T) {
 		}
 	}
 
-	var out strings.Builder
-	counts.WritePrometheus(&out, []message.Repair{{Stage: message.Replacing}, {Stage: message.Reloaded}})
+	var all metrics.Samples
+	counts.AddMetrics(&all, []message.Repair{{Stage: message.Replacing}, {Stage: message.Reloaded}})
+	out, _ := all.Text()
 	for _, want := range []string{
 		`dmalloc_damage_found_total{by="scrub"} 2`,
 		`dmalloc_damage_found_total{by="read"} 0`,
@@ -35,8 +37,8 @@ func TestRepairsCountEachCaseOnce(t *testing.T) {
 		`dmalloc_replicas_damaged{stage="reloading"} 0`,
 		`dmalloc_replicas_damaged{stage="replacing"} 1`,
 	} {
-		if !strings.Contains(out.String(), want+"\n") {
-			t.Errorf("the metrics lack %s:\n%s", want, &out)
+		if !strings.Contains(string(out), want+"\n") {
+			t.Errorf("the metrics lack %s:\n%s", want, out)
 		}
 	}
 }

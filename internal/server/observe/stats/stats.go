@@ -1,13 +1,12 @@
 package stats
 
 import (
-	"fmt"
-	"io"
 	"math"
 	"math/bits"
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/message"
 )
 
@@ -161,58 +160,56 @@ func (s *Stats) Report(id message.NodeID, more []message.Counter) message.NodeSt
 	return out
 }
 
-// WritePrometheus writes the metrics in the Prometheus text format.
-func (s *Stats) WritePrometheus(w io.Writer) {
+// AddMetrics adds the metrics.
+func (s *Stats) AddMetrics(out *metrics.Samples) {
 	for op := message.NONE; op.Valid(); op++ {
 		if h := s.ops[op]; h.count.Load() > 0 {
-			writeLatency(w, "dmalloc_operation", fmt.Sprintf("op=%q", op.String()), h)
+			addLatency(out, "dmalloc_operation", h, "op", op.String())
 		}
 	}
 	for _, st := range s.stages() {
-		writeLatency(w, "dmalloc_stage", fmt.Sprintf("stage=%q", st.name), st.h)
+		addLatency(out, "dmalloc_stage", st.h, "stage", st.name)
 	}
 	for _, c := range message.Codes() {
-		fmt.Fprintf(w, "dmalloc_answers_total{code=%q} %d\n", c.String(), s.codes[c].Load())
+		out.Add("dmalloc_answers_total", s.codes[c].Load(), "code", c.String())
 	}
-	fmt.Fprintf(w, "dmalloc_transactions_settled_total %d\ndmalloc_replicas_moved_total %d\n",
-		s.Settled.Load(), s.MovesDone.Load())
+	out.Add("dmalloc_transactions_settled_total", s.Settled.Load())
+	out.Add("dmalloc_replicas_moved_total", s.MovesDone.Load())
 }
 
-// writeLatency writes a histogram twice: as a summary since the node's start, and as a Prometheus histogram, which a
+// addLatency adds a histogram twice: as a summary since the node's start, and as a Prometheus histogram, which a
 // dashboard can aggregate over nodes and time ranges.
-func writeLatency(w io.Writer, name, label string, h *Histogram) {
-	writeSummary(w, name+"_seconds", label, h)
-	writeBuckets(w, name+"_duration_seconds", label, h)
+func addLatency(out *metrics.Samples, name string, h *Histogram, labels ...string) {
+	addSummary(out, name+"_seconds", h, labels)
+	addBuckets(out, name+"_duration_seconds", h, labels)
 }
 
-func writeSummary(w io.Writer, name, label string, h *Histogram) {
+func addSummary(out *metrics.Samples, name string, h *Histogram, labels []string) {
 	count := h.count.Load()
+	quantiles := map[float64]float64{}
 	for _, q := range []float64{0.5, 0.9, 0.99} {
-		fmt.Fprintf(w, "%s{%s,quantile=\"%g\"} %g\n", name, label, q, h.quantile(q, count)/1e9)
+		quantiles[q] = h.quantile(q, count) / 1e9
 	}
-	fmt.Fprintf(w, "%s_sum{%s} %g\n%s_count{%s} %d\n", name, label, float64(h.sum.Load())/1e9, name, label, count)
+	out.AddSummary(name, count, float64(h.sum.Load())/1e9, quantiles, labels...)
 }
 
 // The upper bounds of the Prometheus buckets are powers of two, from 2^firstPower ns (8.2 µs) to 2^lastPower ns (34 s).
 const firstPower, lastPower = 13, 35
 
-// writeBuckets writes h as a Prometheus histogram, whose buckets are cumulative. Prometheus requires the count to equal the last
+// addBuckets adds h as a Prometheus histogram, whose buckets are cumulative. Prometheus requires the count to equal the last
 // bucket, and h may change meanwhile. So the count is the sum of the buckets, and not h.count.
-func writeBuckets(w io.Writer, name, label string, h *Histogram) {
+func addBuckets(out *metrics.Samples, name string, h *Histogram, labels []string) {
+	buckets := map[float64]uint64{}
 	var below uint64
 	b := 0
 	for power := firstPower; power <= lastPower; power++ {
 		for ; b < power*8; b++ { // h has eight buckets for each power of two
 			below += h.buckets[b].Load()
 		}
-		fmt.Fprintf(w, "%s_bucket{%s,le=\"%g\"} %d\n", name, label, float64(uint64(1)<<power)/1e9, below)
+		buckets[float64(uint64(1)<<power)/1e9] = below
 	}
 	for ; b < len(h.buckets); b++ {
 		below += h.buckets[b].Load()
 	}
-	seconds := float64(h.sum.Load()) / 1e9
-	fmt.Fprintf(w, "%s_bucket{%s,le=\"+Inf\"} %d\n%s_sum{%s} %g\n%s_count{%s} %d\n",
-		name, label, below,
-		name, label, seconds,
-		name, label, below)
+	out.AddHistogram(name, below, float64(h.sum.Load())/1e9, buckets, labels...)
 }

@@ -1,4 +1,4 @@
-package exposition
+package metrics
 
 // Help has the help text of each dmalloc metric. A test compares it with the metrics that a node serves.
 var Help = map[string]string{

@@ -1,4 +1,4 @@
-package running
+package main
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/cmd/internal/running"
 	"dmalloc/internal/server/company/owner"
 )
 
@@ -14,7 +15,7 @@ func TestEmbeddedNode(t *testing.T) {
 	owner.LogTo(slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	heap, end, err := StartEmbeddedNode(ctx, t.TempDir())
+	heap, end, err := running.StartEmbeddedNode(ctx, t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
