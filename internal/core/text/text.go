@@ -1,6 +1,7 @@
 package text
 
 import (
+	"bufio"
 	"bytes"
 	"io"
 	"unicode/utf8"
@@ -11,18 +12,18 @@ import (
 	"dmalloc/message"
 )
 
-// ErrZeroByte refuses a text that begins as UTF-16 without a byte-order mark does.
-var ErrZeroByte = message.Errorf(message.InvalidArgument,
-	"the text begins with a zero byte, as in UTF-16 without a byte-order mark, UTF-32 or binary data; save it as UTF-8")
+// ErrZeroBytes refuses a text that begins as UTF-16 without a byte-order mark does.
+var ErrZeroBytes = message.Errorf(message.InvalidArgument,
+	"the text has zero bytes, as in UTF-16 without a byte-order mark, UTF-32 or binary data; save it as UTF-8")
 
 var errIncomplete = message.Errorf(message.InvalidArgument,
 	"the text is UTF-16, but contains an incomplete character or U+FFFD; save it as UTF-8")
 
-// Decode converts a whole text to UTF-8 without a BOM. It does not copy a text that has no BOM. With an error, it returns the part
-// that it has decoded.
+// Decode converts a whole text to UTF-8 without a BOM. It does not copy a text that begins with ASCII. With an error, it returns the
+// part that it has decoded.
 func Decode(b []byte) ([]byte, error) {
-	if len(b) > 0 && b[0] < utf8.RuneSelf {
-		return b, checkBeginning(b, 0)
+	if len(b) > 0 && b[0] < utf8.RuneSelf && !beginsWithZeros(b) {
+		return b, nil
 	}
 	return io.ReadAll(NewReader(bytes.NewReader(b)))
 }
@@ -32,40 +33,58 @@ func NewReader(r io.Reader) io.Reader { return NewReaderOr(r, transform.Nop) }
 
 // NewReaderOr is NewReader with the decoder for a text that has no BOM.
 func NewReaderOr(r io.Reader, unmarked transform.Transformer) io.Reader {
-	return transform.NewReader(r, &strict{Transformer: unicode.BOMOverride(unmarked)})
+	return &reader{raw: bufio.NewReader(r), unmarked: unmarked}
 }
 
-// strict adds TEXT2 and TEXT3 to BOMOverride, which replaces what it cannot decode, and waits for three bytes.
-type strict struct {
-	transform.Transformer
-	isUTF16 bool
-	written int // bytes of UTF-8 so far
+// reader chooses its decoder at the first Read, so that creating it never blocks.
+type reader struct {
+	raw      *bufio.Reader
+	unmarked transform.Transformer
+	decoded  io.Reader
+	err      error // from open
 }
 
-func (s *strict) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
-	if s.written == 0 && len(src) > 0 {
-		s.isUTF16 = s.isUTF16 || bytes.HasPrefix(src, []byte{0xff, 0xfe}) || bytes.HasPrefix(src, []byte{0xfe, 0xff})
-		isShortLine := len(src) < 3 && bytes.HasSuffix(src, []byte("\n"))
-		atEOF = atEOF || (isShortLine && !s.isUTF16)
+func (r *reader) Read(p []byte) (int, error) {
+	if r.decoded == nil && r.err == nil {
+		r.decoded, r.err = r.open()
 	}
-	nDst, nSrc, err = s.Transformer.Transform(dst, src, atEOF)
+	if r.err != nil {
+		return 0, r.err
+	}
+	return r.decoded.Read(p)
+}
 
-	if refusal := checkBeginning(dst[:nDst], s.written); refusal != nil {
-		return 0, 0, refusal
+func (r *reader) open() (io.Reader, error) {
+	if _, err := r.raw.Peek(1); err != nil {
+		return nil, err
 	}
-	s.written += nDst
-	if s.isUTF16 {
-		if at := bytes.IndexRune(dst[:nDst], utf8.RuneError); at >= 0 {
-			return at, nSrc, errIncomplete
-		}
+	head, _ := r.raw.Peek(r.raw.Buffered())
+	isUTF8 := r.unmarked == transform.Nop
+	switch {
+	case isUTF8 && beginsWithZeros(head):
+		return nil, ErrZeroBytes
+	case isUTF8 && head[0] < utf8.RuneSelf: // BOMOverride would wait for three bytes, and return the text in small pieces (TEXT3)
+		return r.raw, nil
+	}
+
+	decoder := unicode.BOMOverride(r.unmarked)
+	if mark, _ := r.raw.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" {
+		decoder = transform.Chain(decoder, refuseReplacement{})
+	}
+	return transform.NewReader(r.raw, decoder), nil
+}
+
+// beginsWithZeros reports whether two of the first four bytes are zero. One may be a stray byte, which the parser reports.
+func beginsWithZeros(b []byte) bool { return bytes.Count(b[:min(len(b), 4)], []byte{0}) >= 2 }
+
+// refuseReplacement fails at U+FFFD, with which a decoder replaces what it cannot decode (TEXT2).
+type refuseReplacement struct{ transform.NopResetter }
+
+func (refuseReplacement) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
+	good, _, found := bytes.Cut(src, []byte("\ufffd"))
+	nDst, nSrc, err = transform.Nop.Transform(dst, good, atEOF)
+	if err == nil && found {
+		err = errIncomplete
 	}
 	return nDst, nSrc, err
-}
-
-// checkBeginning refuses a zero among the first two bytes of a text. b is the part at an offset.
-func checkBeginning(b []byte, offset int) error {
-	if offset < 2 && bytes.IndexByte(b[:min(len(b), 2-offset)], 0) >= 0 {
-		return ErrZeroByte
-	}
-	return nil
 }

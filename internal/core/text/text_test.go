@@ -74,6 +74,17 @@ func TestReaderWaitsForNothing(t *testing.T) {
 	}
 }
 
+// TEXT3: the shell groups the lines that one read has returned.
+func TestReaderKeepsLargePieces(t *testing.T) {
+	script := strings.Repeat("m 100\n", 10_000)
+	r := NewReader(strings.NewReader(script))
+	b := make([]byte, len(script))
+	first, _ := r.Read(b)
+	if second, err := r.Read(b); first+second != len(script) {
+		t.Errorf("two reads return %d and %d of %d bytes: %v", first, second, len(script), err)
+	}
+}
+
 // Any input decodes the same whole and in pieces, and text with a BOM becomes valid UTF-8.
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte("m 100\n"), byte(3))
@@ -83,9 +94,13 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte, piece byte) {
 		whole, err := Decode(b)
 		isUTF16 := bytes.HasPrefix(b, []byte{0xff, 0xfe}) || bytes.HasPrefix(b, []byte{0xfe, 0xff})
-		plain := bytes.TrimPrefix(b, []byte("\ufeff"))
-		hasZero := bytes.IndexByte(plain[:min(len(plain), 2)], 0) >= 0
-		if !isUTF16 && (hasZero != (err != nil) || err == nil && !bytes.Equal(whole, plain)) {
+		if beginsWithZeros(b) {
+			if err != ErrZeroBytes {
+				t.Fatalf("TEXT1: %x became %x, %v", b, whole, err)
+			}
+			return // a reader refuses it only if its first piece shows the zeros
+		}
+		if !isUTF16 && (err != nil || !bytes.Equal(whole, bytes.TrimPrefix(b, []byte("\ufeff")))) {
 			t.Fatalf("TEXT1: %x became %x, %v", b, whole, err)
 		} else if isUTF16 && err == nil && !utf8.Valid(whole) {
 			t.Fatalf("TEXT2: %x became %x", b, whole)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
@@ -61,10 +62,10 @@ var (
 	commentedJSON = regexp.MustCompile("^((#|//|```).*\n\\s*)+{")
 )
 
-// lookUpEncoding returns the encoding that the option Encoding names. It returns Nop for UTF-8, which is the default.
-func lookUpEncoding(name string) (encoding.Encoding, error) {
+// lookUpEncoding returns a decoder for the option Encoding. It returns Nop for UTF-8, which is the default.
+func lookUpEncoding(name string) (transform.Transformer, error) {
 	if name == "" {
-		return encoding.Nop, nil
+		return transform.Nop, nil
 	}
 	e, err := htmlindex.Get(name)
 	if err != nil || e == encoding.Replacement {
@@ -72,9 +73,9 @@ func lookUpEncoding(name string) (encoding.Encoding, error) {
 			"expected a name such as utf-8, windows-1252, windows-1251, macintosh, shift_jis or gbk", message.Quote(name))
 	}
 	if e == unicode.UTF8 {
-		return encoding.Nop, nil
+		return transform.Nop, nil
 	}
-	return e, nil
+	return e.NewDecoder(), nil
 }
 
 // open starts a pass over a file. It decodes the text, takes a sample, and recognizes the line ends and the format.
@@ -95,13 +96,13 @@ func open(source Source, doing string, o Options) (*input, error) {
 
 	// Decode the text to UTF-8. A byte-order mark takes precedence over the option Encoding.
 	in := &input{source: source, format: CSV}
-	if unmarked != encoding.Nop {
+	if unmarked != transform.Nop {
 		in.encoding = o.Encoding
 	}
-	in.Reader = bufio.NewReaderSize(text.NewReaderOr(raw, unmarked.NewDecoder()), o.sampleSize)
+	in.Reader = bufio.NewReaderSize(text.NewReaderOr(raw, unmarked), o.sampleSize)
 
 	sample, err := in.Peek(o.sampleSize)
-	if errors.Is(err, text.ErrZeroByte) {
+	if errors.Is(err, text.ErrZeroBytes) {
 		return nil, errUnmarked()
 	}
 	in.whole = errors.Is(err, io.EOF)
@@ -177,10 +178,10 @@ func (in *input) checkText(s string, line, column int) error {
 	return nil
 }
 
-// errUnmarked asks for the encoding of a file that text.ErrZeroByte refuses.
+// errUnmarked asks for the encoding of a file that text.ErrZeroBytes refuses.
 func errUnmarked() error {
 	return &Question{
-		Problem: "the file begins with a zero byte, as UTF-16 without a byte-order mark does; save it as UTF-8, or name its encoding",
+		Problem: "the file has zero bytes, as UTF-16 without a byte-order mark does; save it as UTF-8, or name its encoding",
 		Option:  "encoding",
 		Choices: []Choice{{"utf-16le", "little-endian, as on Windows"}, {"utf-16be", "big-endian"}},
 	}
