@@ -153,7 +153,7 @@ func reigns(s *picture.State) (all []message.Tenure) {
 // DOTGEN3: however large a cluster and its heap are, the picture fits on a screen, and graphviz takes it. With
 // DMALLOC_LOOK=DIR the pictures are written there, to be looked at.
 func TestPicturesFitOnAScreen(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	look := os.Getenv("DMALLOC_LOOK")
 	box := regexp.MustCompile(`(?m)^graph \S+ (\S+) (\S+)$`)
 	for name, text := range screens() {

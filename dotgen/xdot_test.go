@@ -100,7 +100,7 @@ func heapOf(texts []string) Heap {
 
 // DOTGEN2: every graph passes the text of users to xdot unchanged.
 func TestUsersTextSurvivesEveryGraph(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	for texts := range slices.Chunk(awkward, 4) {
 		s := cluster(5, nil)
 		tenures := reigns(&s)

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"dmalloc/internal/testing/slow"
 )
 
 // publicFiles are the only files below the test's directory that other Unix users may access. They hold no stored data and no secret.
@@ -16,6 +18,7 @@ var publicFiles = []string{"keys.txt", "cluster.dot", "elections.dot", "certs/*.
 // Everything that nodes, the launcher and commands write is private, even if the umask allows all. That also holds for what is
 // written while the cluster has no majority, and for what is written from its data directory afterward.
 func TestFilePermissions(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	t.Run("temporary", func(t *testing.T) {
 		t.Parallel()

@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
 // What was acknowledged survives power failures in each store, whichever way they are requested.
 func TestPowerFailureKeepsAcknowledgedData(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	l := start(t, "-n", "3", "--data", t.TempDir())
 	at := l.must("m 100").Address

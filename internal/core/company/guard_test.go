@@ -232,6 +232,7 @@ func checkFlips(t *testing.T, random *rand.Rand, choose func(n int) int) {
 
 // The first instance of a field is in use, whereas most later ones are the empty places of a tree's node.
 func TestNoFlippedBitGivesAWrongAnswer(t *testing.T) {
+	slow.Thorough(t)
 	slow.Sequential(t)
 	checkFlips(t, rand.New(rand.NewPCG(1, 2)), func(int) int { return 0 })
 }

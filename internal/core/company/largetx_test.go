@@ -14,7 +14,7 @@ import (
 
 // The largest transaction passes through a log entry, and through a snapshot while it is prepared.
 func TestLargestTransaction(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	testLargestTransaction(t, 8, 1)
 	testLargestTransaction(t, 9, message.MaxWeight)
 }

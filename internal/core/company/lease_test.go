@@ -55,7 +55,7 @@ func TestChecksumCoversLeases(t *testing.T) {
 
 // A company that takes the data of two has the leases of two (PACKING4), also after a Raft snapshot.
 func TestWeightRaisesTheLimitOnLeases(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	const holders = 512
 	d := &driver{Company: New(Config{ID: 1, Capacity: 16 << 20})}
 	var a message.Addr

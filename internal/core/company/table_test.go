@@ -22,7 +22,7 @@ type values map[string]struct {
 
 // Tables match a model, across snapshots and with prepared transactions. Verify checks TABLE1 to TABLE3.
 func TestTables(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	rapid.Check(t, func(t *rapid.T) {
 		d, all := &driver{Company: newTest(1)}, values{}
 		seq, prepared, newest := uint64(0), map[uint64][]message.Item{}, uint64(0)

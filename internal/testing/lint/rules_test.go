@@ -239,7 +239,9 @@ func isWiring(dir string, decl ast.Decl) bool {
 	return false
 }
 
-func isLayer(t ast.Expr) bool { return slices.Contains(layers, strings.TrimPrefix(types.ExprString(t), "*")) }
+func isLayer(t ast.Expr) bool {
+	return slices.Contains(layers, strings.TrimPrefix(types.ExprString(t), "*"))
+}
 
 // exported are the parts of a declaration that another package sees: signatures, and the exported fields and
 // methods of exported types.

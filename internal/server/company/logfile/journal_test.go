@@ -109,7 +109,7 @@ func TestCommitCoversOnlyNamedDirectories(t *testing.T) {
 
 // LOGFILE2 with a journal: after a power failure at any step and a replay, each log has all that was committed.
 func TestPowerFailureWithAJournal(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	base, runs, replayed, emptied := t.TempDir(), 0, 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		runs++

@@ -85,6 +85,7 @@ func (d *powerDisk) afterPowerFailure(t *rapid.T) []byte {
 // LOGFILE2: synced data survives a power failure. Each later sector holds the appended data or the fill pattern, or is beyond the
 // end of the file.
 func TestPowerFailureInALog(t *testing.T) {
+	slow.Thorough(t)
 	slow.Sequential(t)
 	filler := newFiller([]byte(fillPattern))
 	lost := 0

@@ -28,7 +28,7 @@ const (
 // After a power failure, a node has every acknowledged write (OWNER1), and none that was never sent. Some runs end with a kill
 // instead, after which the node reads unsynced data from the page cache as if it were durable.
 func TestPowerLoss(t *testing.T) {
-	slow.Skip(t)
+	slow.Thorough(t)
 	t.Parallel()
 	begin := time.Now()
 	var acked, unknown, kills atomic.Int64

@@ -136,6 +136,7 @@ func idleReplicaAsks(t *testing.T, stateSize uint64) {
 
 // For any state and rate, snapshots add at most half to what is written, and the log stays within its documented bound.
 func TestRetentionBounds(t *testing.T) {
+	slow.Thorough(t)
 	t.Parallel()
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 0))

@@ -18,7 +18,7 @@ type led struct {
 	heap *client.Heap
 }
 
-func (l led) Heap() *client.Heap              { return l.heap }
+func (l led) Heap() *client.Heap            { return l.heap }
 func (l led) Directory() *message.Directory { return l.heap.RPC.Directory() }
 
 // holderLedBy returns a holder in virtual time. Its leader grants every lease and serves every fill, and then calls alter.
