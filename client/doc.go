@@ -152,7 +152,7 @@
 // The client has layers, and each imports only those below it:
 //
 //	client                     Heap and Conn, which put the parts together, and transactions
-//	client/*                   the features
+//	client/*                   the features, except copy and mem, which build on this package
 //	internal/client/memory     allocations, reads and writes
 //	internal/client/kv         the keys of tables and documents
 //	internal/client/rpc        sends a message to a company's leader, numbers it, and retries it

@@ -94,7 +94,7 @@ var values = map[string]string{
 	"TTL":        "a time to live, such as 500ms, 30s, 15m, 12h or 7d",
 	"--snapshot": "read from this snapshot instead of the current heap",
 	"--encoding": "read the file in this encoding",
-	"ENCODING":   "the encoding of a file that is not Unicode, such as windows-1252 or shift_jis",
+	"ENCODING":   "the encoding of a file that is not UTF-8, such as windows-1252 or shift_jis",
 	"FROM":       "the key or key prefix to start at (not a pattern)",
 	"COUNT":      "a positive integer",
 	"COMMAND":    "a command name, such as w or kv",

@@ -42,7 +42,7 @@ type ImportOptions struct {
 	Create   bool     // if the table does not exist, create it with types that fit the file
 	Key      []string // the columns that hold the key, if they do not have the table's names for it, or RowNumber
 	Decimal  string   // the decimal mark of numbers in CSV: "point" or "comma"
-	Encoding string   // the encoding of a file that is not Unicode, such as "windows-1252"
+	Encoding string   // the encoding of a file that is not UTF-8, such as "windows-1252"
 	Expires  string   // the column that holds deadlines, or "none"
 
 	Delimiter string   // "comma", "semicolon", "tab", "pipe", "space" or a character

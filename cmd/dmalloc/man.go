@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,13 +20,15 @@ import (
 // writeManPages writes a man page for each subcommand, and one for the shell's commands. Their date is today's, or that in
 // SOURCE_DATE_EPOCH.
 func writeManPages(root *cobra.Command, dir string) error {
-	root.Long += "\n\n" + exitStatuses
 	header := doc.GenManHeader{Source: "dmalloc " + version(), Manual: "dmalloc"}
 	var date time.Time
 	err := eachPage(root, func(cmd *cobra.Command) error {
 		cmd.DisableAutoGenTag = true
-		cmd.Long = asMarkdown(cmd.Long)
-		cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Usage = markdownEscaper.Replace(f.Usage) })
+		cmd.Long = asMarkdown(cmp.Or(cmd.Long, cmd.Short)) + subcommandList(cmd)
+		if cmd == root {
+			cmd.Long += "\n\n" + asMarkdown(exitStatuses)
+		}
+		cmd.LocalFlags().VisitAll(showPlaceholder)
 		return repl.ReplaceFile(filepath.Join(dir, pageName(cmd)+".1"), func(w io.Writer) error {
 			h := header // GenMan fills it in
 			err := doc.GenMan(cmd, &h, w)
@@ -46,6 +50,33 @@ func writeManPages(root *cobra.Command, dir string) error {
 }
 
 func pageName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
+
+// subcommandList returns the section that lists the commands below cmd, if there are any.
+func subcommandList(cmd *cobra.Command) string {
+	if !cmd.HasAvailableSubCommands() {
+		return ""
+	}
+	list := "\n\n# COMMANDS"
+	for _, c := range cmd.Commands() {
+		if c.IsAvailableCommand() {
+			list += "\n\n**" + c.Name() + "**\n: " + markdownEscaper.Replace(c.Short)
+		}
+	}
+	return list
+}
+
+// showPlaceholder makes a page show the kind of a flag's value after its name. GenMan shows DefValue there, which is often a zero
+// that stands for the default in the flag's description.
+func showPlaceholder(f *pflag.Flag) {
+	placeholder, does := pflag.UnquoteUsage(f)
+	if placeholder != "" {
+		if !slices.Contains([]string{"", "0", "[]"}, f.DefValue) {
+			does += " (default " + f.DefValue + ")"
+		}
+		f.DefValue = placeholder
+	}
+	f.Usage = markdownEscaper.Replace(does)
+}
 
 var exitStatuses = fmt.Sprintf(`The commands of the shell are in %s(7).
 

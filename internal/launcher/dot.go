@@ -1,7 +1,6 @@
 package launcher
 
 import (
-	"fmt"
 	"io"
 	"os"
 	"regexp"
@@ -107,10 +106,21 @@ func (g *dotGraph) parse(text string) ([]ast.Stmt, error) {
 		return file.Graphs[0].Stmts, nil
 	}
 
-	advice := "write a graph such as graph { 0 -- 1; }"
-	if value := unquotedDuration.FindStringSubmatch(text); value != nil {
-		advice = fmt.Sprintf("put a duration in quotes, as in %s", message.Quote(value[1]))
+	return nil, g.syntaxError(text, err)
+}
+
+// syntaxError rewords the parser's error, whose list of expected tokens has the names of its grammar.
+func (g *dotGraph) syntaxError(text string, err error) error {
+	position, rest, _ := strings.Cut(err.Error(), ": error: ")
+	_, token, _ := strings.Cut(rest, "; got: ")
+	if token == "end-of-file" {
+		return g.errorf("unexpected end of file; expected a whole graph, such as graph { 0 -- 1; }")
 	}
-	const longest = 200 // the error quotes a token, which may be the rest of the file
-	return nil, message.Errorf(message.InvalidArgument, "%s:%.*s; %s", g.name, longest, strings.Replace(err.Error(), " error:", "", 1), advice)
+
+	advice := `write a graph such as graph { a -- {b c}; c -- "web-1" [latency="20ms"]; }`
+	if value := unquotedDuration.FindStringSubmatch(text); value != nil {
+		advice = "put a duration in quotes, as in " + message.Quote(value[1])
+	}
+	const longest = 60 // an unterminated string is the rest of the file
+	return message.Errorf(message.InvalidArgument, "%s:%s: unexpected %.*s; %s", g.name, position, longest, strings.TrimPrefix(token, "unknown/"), advice)
 }

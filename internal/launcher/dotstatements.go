@@ -76,7 +76,11 @@ func (g *dotGraph) nodesOf(end ast.Vertex, latency time.Duration) ([]vertex, err
 	if s, ok := end.(*ast.Subgraph); ok {
 		return g.block(s.Stmts, latency)
 	}
-	v, err := g.vertexNamed(unquoteID(end.(*ast.Node).ID))
+	id := end.(*ast.Node).ID
+	if id[0] == '-' || id[0] == '.' { // DOT reads web-1 as two nodes, and 10.0.0.1 as three
+		return nil, g.errorf(`a name is split before %s; put it in quotes, as in "web-1" or "10.0.0.1"`, message.Quote(id))
+	}
+	v, err := g.vertexNamed(unquoteID(id))
 	return []vertex{v}, err
 }
 

@@ -9,14 +9,15 @@
 // # The path of a request
 //
 //  1. Client.Do (do.go) gives a change the client's ID and a sequence number (sequence.go), by which the company deduplicates it.
+//     An allocation enters through Client.DoMovable instead, which also leaves time to try another company.
 //  2. Client.run makes a request, which has the state of all attempts at the message. If a lease covers the bytes, it asks the lease
 //     holder first (request.runAtHolder, holder.go).
 //  3. request.run (request.go) works in rounds. In each, request.askOwners tries the cached leader and then the other owners, and
 //     request.try follows their redirects. request.backoff waits between the rounds.
 //  4. request.ask (attempt.go) makes one attempt at one node, and waits for as long as that node shows signs of life. request.send
 //     hands the message to the [Carrier].
-//  5. The Carrier of a client.Conn calls Transport.Ask (dmalloc/internal/transport), which encodes the message and queues it for the
-//     node's TCP connection. The node's part of the path is described in node/doc.go.
+//  5. For a client.Conn, that is Connections.Ask (connections.go). It calls Transport.Ask (dmalloc/internal/transport), which encodes
+//     the message and queues it for the node's TCP connection. The node's part of the path is described in node/doc.go.
 //  6. The connection's reader passes the reply to eventQueue.Done (attempt.go), which wakes request.ask.
 //  7. request.handleEvent and request.handleReply (reply.go) apply the rules in retry.go. Unless the reply is final, the
 //     round continues. If time runs out, request.giveUp (giveup.go) builds the error.

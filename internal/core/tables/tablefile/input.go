@@ -103,7 +103,7 @@ func open(source Source, doing string, o Options) (*input, error) {
 
 	sample, err := in.Peek(o.sampleSize)
 	if errors.Is(err, text.ErrZeroBytes) {
-		return nil, errUnmarked()
+		return nil, errUnmarked(raw)
 	}
 	in.whole = errors.Is(err, io.EOF)
 	if err != nil && !in.whole {
@@ -179,11 +179,15 @@ func (in *input) checkText(s string, line, column int) error {
 }
 
 // errUnmarked asks for the encoding of a file that text.ErrZeroBytes refuses.
-func errUnmarked() error {
+func errUnmarked(raw *bufio.Reader) error {
+	likely := Choice{"utf-16le", "little-endian UTF-16"}
+	if first, _ := raw.ReadByte(); first == 0 {
+		likely = Choice{"utf-16be", "big-endian UTF-16"}
+	}
 	return &Question{
 		Problem: "the file has zero bytes, as UTF-16 without a byte-order mark does; save it as UTF-8, or name its encoding",
 		Option:  "encoding",
-		Choices: []Choice{{"utf-16le", "little-endian, as on Windows"}, {"utf-16be", "big-endian"}},
+		Choices: []Choice{likely},
 	}
 }
 

@@ -62,7 +62,7 @@ func transferRoutes() []web.Route {
 				{Name: "null", About: "the cells that mean a missing value, separated by commas"},
 				{Name: "expires", About: "the column that holds deadlines, or none"},
 				{Name: "decimal", About: "the decimal mark of numbers in CSV: point or comma"},
-				{Name: "encoding", About: "the encoding of a body that is not Unicode, such as windows-1252"},
+				{Name: "encoding", About: "the encoding of a body that is not UTF-8, such as windows-1252"},
 			},
 			RawBody:  true,
 			MaxBody:  maxImport,
