@@ -30,7 +30,7 @@ func scripts(t *testing.T, dir string) {
 			e.Setenv("XDG_CACHE_HOME", filepath.Dir(binary)+"/cache")
 			e.Setenv("NO_COLOR", "1")
 
-			pythonClient, err := filepath.Abs("../../client/python/src") // bench compare measures it
+			pythonClient, err := filepath.Abs("../../client/python/src") // dmalloc-bench measures it
 			e.Setenv("PYTHONPATH", pythonClient)
 			return err
 		},
