@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"errors"
@@ -344,7 +345,7 @@ func (r *run) deliver(q *request, by caller, began int64, rng *rand.Rand) (x del
 	defer cancel()
 	usual := max(r.cfg.Timeout, q.viaHTTP.timeout)
 	timeout, ignore := r.planFirstAttempt(q, by, usual, rng)
-	deadline := time.Now().Add(timeout)
+	deadline := time.Now().Add(cmp.Or(by.limit, timeout)) // a hasty caller has its own limit
 
 	twin := r.sendTwin(ctx, q, by, rng)
 	x.reply, x.err = r.attempt(ctx, q, by, timeout, rng)
