@@ -52,7 +52,7 @@ type routes struct {
 
 // layout returns the layout of a stored key's table, if that table is known to have moved.
 func (r *routes) layout(key []byte) (l slots.Layout, known bool) {
-	if r == nil || !slots.Placed(key) { // a key that is in no slot, such as a marker, exists in each company and never moves
+	if !slots.Placed(key) { // a key that is in no slot, such as a marker, exists in each company and never moves
 		return l, false
 	}
 	if all := r.layouts.Load(); all != nil {
@@ -66,10 +66,6 @@ func (r *routes) layout(key []byte) (l slots.Layout, known bool) {
 // running.
 func (st *Store) noteMoved(prefix string, t *message.Table) {
 	r := st.routes
-	if r == nil {
-		return
-	}
-
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := map[string]slots.Layout{}
@@ -170,9 +166,6 @@ func (st *Store) follow(ctx context.Context, t *Trail, from message.CompanyID, k
 
 // refreshSoon reads the directory for a newer slot map, unless it was read a moment ago.
 func (st *Store) refreshSoon(ctx context.Context) {
-	if st.routes == nil {
-		return
-	}
 	last := st.routes.refreshed.Load()
 	now := time.Now()
 	due := last == nil || now.Sub(*last) > refreshInterval
