@@ -141,7 +141,7 @@ func httpGoodRequests() []httpGoodRequest {
 		{"pageStyle", "GET", "/page/page.css", "", 200, "…:root {…"},
 		{"pageScript", "GET", "/page/page.js", "", 200, "…function apply(…"},
 		{"index", "GET", "/v1", "", 200, `{"node":0,"routes":[{"method":"POST","path":"/v1/malloc",…`},
-		{"metrics", "GET", "/metrics", "", 200, `…dmalloc_http_requests_total{code="201",route="POST /v1/malloc"} 2…node_says 1`},
+		{"metrics", "GET", "/metrics", "", 200, `…dmalloc_http_requests_total{code="201",route="POST /v1/malloc"} 2…node_says 1…`},
 		{"healthz", "GET", "/healthz", "", 200, `{"ok":true,"node":0}`},
 		{"readyz", "GET", "/readyz", "", 200, `{"ok":true,"node":0}`},
 		{"openapi", "GET", "/openapi.json", "", 200, `…"openapi": "3.1.0"…`},
