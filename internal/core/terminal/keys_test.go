@@ -115,6 +115,7 @@ func FuzzKeys(f *testing.F) {
 	f.Add([]byte("m 100\r\x1b[A\x1b[1;5D\x1bOH"), 3)
 	f.Add([]byte("\x1b[200~a\tb\r\n\x1b[201~x\x1b[201"), 1)
 	f.Add([]byte("\x1b\x1b[[\xe4\xb8\t\t\x03"), 2)
+	f.Add([]byte("\x1b[20[201~1~"), 1)
 	f.Fuzz(func(t *testing.T, sent []byte, size int) {
 		size = max(1, min(size, len(sent)))
 		var k Keys
@@ -139,7 +140,8 @@ func FuzzKeys(f *testing.F) {
 			t.Fatalf("%d bytes of text out of %d", bytesOut, len(sent))
 		}
 		// TERMINAL1
-		text := bytes.ReplaceAll(bytes.ReplaceAll(sent, []byte("\x03"), nil), []byte(pasteEnds[1:]), nil)
+		text := bytes.ReplaceAll(sent, []byte{interrupt}, nil)
+		text, _, _ = bytes.Cut(text, []byte(pasteEnds))
 		k.Drop()
 		k.Feed([]byte(pasteBegins + string(text) + pasteEnds))
 		want := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))
