@@ -29,13 +29,12 @@ func (b storingNodes) answer(ctx context.Context, n message.NodeID, m *message.M
 func TestStoreDoesNotWaitForSilentMinority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
-		nodes := storingNodes{silent: map[message.NodeID]bool{0: true}}
-		sc := clientOf(nodes)
+		sc := clientOf(storingNodes{silent: map[message.NodeID]bool{0: true}})
 		cut, begin := consistentCut{dir: d, companies: d.Companies[1:2]}, time.Now()
 		if underReplicated := sc.broadcastManifest(t.Context(), cut, nil); len(underReplicated) > 0 || time.Since(begin) != storeGrace {
 			t.Errorf("after %v of simulated time, companies %v lack a majority", time.Since(begin), underReplicated)
 		}
-		nodes.silent[1] = true
+		sc = clientOf(storingNodes{silent: map[message.NodeID]bool{0: true, 1: true}})
 		if underReplicated := sc.broadcastManifest(t.Context(), cut, nil); len(underReplicated) != 1 {
 			t.Errorf("one copy of three: companies %v lack a majority", underReplicated)
 		}
