@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/testing/bitflip"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -25,24 +26,24 @@ func TestDamagedDirectoryIsRepaired(t *testing.T) {
 		synctest.Wait()
 		want := message.JSON(n.CachedDirectory())
 
-		n.CachedDirectory().Companies[1].Capacity ^= 1 // nobody has requested the JSON that repairs this
+		bitflip.Live(&n.CachedDirectory().Companies[1].Capacity, 1) // nobody has requested the JSON that repairs this
 		if got := served(); !bytes.Equal(got, want) {
 			t.Fatalf("after a flip in an idle node, it serves %s", got)
 		}
 
-		served()[20] ^= 1 // the reply shares its data with the cache
+		bitflip.Live(&served()[20], 1) // the reply shares its data with the cache
 		if got := served(); !bytes.Equal(got, want) {
 			t.Fatalf("after a flip in the JSON, the node serves %s", got)
 		}
 
-		n.CachedDirectory().Epoch ^= 1 << 40 // would keep out every later directory
+		bitflip.Live(&n.CachedDirectory().Epoch, 1<<40) // would keep out every later directory
 		if got := served(); !bytes.Equal(got, want) {
 			t.Fatalf("after a flip in the value, the node serves %s", got)
 		}
 
 		time.Sleep(10 * time.Second) // until the repaired copy has its JSON
 		synctest.Wait()
-		n.CachedDirectory().Companies[1].Capacity ^= 1
+		bitflip.Live(&n.CachedDirectory().Companies[1].Capacity, 1)
 		h.Wait("the repair of the node's copy", func() bool { return bytes.Equal(message.JSON(n.CachedDirectory()), want) })
 
 		ofClient := func() *message.Directory {
@@ -50,7 +51,7 @@ func TestDamagedDirectoryIsRepaired(t *testing.T) {
 		}
 		own := ofClient()
 		synctest.Wait()
-		own.Companies[1].Capacity ^= 1
+		bitflip.Live(&own.Companies[1].Capacity, 1)
 		h.Wait("the repair of the client's copy", func() bool { return bytes.Equal(message.JSON(ofClient()), want) })
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/bitflip"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -26,7 +27,7 @@ func damageLiveDocument(h *testcluster.Cluster, leader *node.Node, key []byte, t
 		h.T.Fatalf("the document is %q", cached)
 	}
 	h.ExpectDamage(leader.Status().ID)
-	cached[at] ^= 1
+	bitflip.Live(&cached[at], 1)
 }
 
 // DOCUMENTS6: a damaged document that the log has is loaded again, and the leader stays.
