@@ -361,7 +361,7 @@ func backoffDelay(round int) time.Duration {
 // interrupt the next attempt, and so turn a definite refusal into an unknown outcome.
 func (r *request) tooLateToRetry(ctx context.Context, delay time.Duration) bool {
 	deadline, limited := ctx.Deadline()
-	return limited && r.outcome.leased && time.Until(deadline) < delay+2*r.attempts.lastDuration
+	return limited && r.outcome.leased && time.Until(deadline) <= delay+2*r.attempts.lastDuration
 }
 
 // isHopeless reports whether the request should end before its deadline, because no further round can succeed.
