@@ -3,6 +3,8 @@ package matrix
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -207,6 +209,7 @@ func (r *run) salvage(survivors []message.NodeID) []byte {
 // checkDisk checks that a salvage of one stopped node has every entry that the node had applied at before, the last moment of the
 // timeline at which it ran. It uses only one node, because several would hide each other's losses.
 func (r *run) checkDisk(id message.NodeID, before *moment) {
+	defer os.Remove(filepath.Join(r.Dir(id), "cluster.json")) // Salvage adds it, and it is none of a node's FileKinds
 	_, report, err := r.Salvage(id)
 	if err != nil { // the node may have no replica of the directory
 		r.note("node %s cannot be salvaged alone: %v", id, err)
