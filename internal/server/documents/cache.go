@@ -165,6 +165,11 @@ func (c *cache) serve(q *request) {
 		c.afterUnlock(func() { q.reply(c.r.NotLeader(q.m)) })
 		return
 	}
+	// A withdrawn replica leads until it has resigned. To open the cache again would tell the log that this term has lost nothing.
+	if c.r.Withdrawal() != nil {
+		c.refuseAsDamaged(q)
+		return
+	}
 	if c.term != term {
 		c.reset()
 		c.term = term
@@ -201,9 +206,7 @@ func (c *cache) serve(q *request) {
 		}
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 	case !c.verify(q):
-		c.afterUnlock(func() {
-			q.reply(q.m.Answer(message.Retry, "this node has found damage in its memory; nothing was changed; try again"))
-		})
+		c.refuseAsDamaged(q)
 	default:
 		served := q.fromMemory(c, q)
 		if !served {

@@ -33,3 +33,10 @@ func (c *cache) guard(f func()) bool {
 	}
 	return damage == nil
 }
+
+// refuseAsDamaged answers a request to the cache of a withdrawn replica.
+func (c *cache) refuseAsDamaged(q *request) {
+	c.afterUnlock(func() {
+		q.reply(q.m.Answer(message.Retry, "this node has found damage in its memory; nothing was changed; try again"))
+	})
+}
