@@ -1,7 +1,9 @@
 package rpc
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/internal/transport"
@@ -75,4 +77,21 @@ func TestCopiesNameTheirNodes(t *testing.T) {
 			t.Errorf("the message changed from %v to %v after it was sent to node %s", &was, m, to)
 		}
 	}
+}
+
+// The deadline would interrupt an attempt that begins at that very moment, and make a definite refusal an unknown outcome.
+func TestLeasedRequestIsNotRetriedAtItsDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		cl := New(Config{Carrier: new(manualCarrier), Directory: threeNodes()})
+		r := cl.request(ctx, 1, message.New(message.WRITE))
+		defer r.close()
+		r.outcome.leased = true
+		for delay, want := range map[time.Duration]bool{time.Second - time.Millisecond: false, time.Second: true} {
+			if got := r.tooLateToRetry(ctx, delay); got != want {
+				t.Errorf("a second before the deadline, a retry after %v is too late: %v, want %v", delay, got, want)
+			}
+		}
+	})
 }
