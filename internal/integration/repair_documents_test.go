@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
 	"dmalloc/client"
@@ -47,7 +48,8 @@ func TestDamagedCleanDocumentIsLoadedAgain(t *testing.T) {
 
 // DOCUMENTS6: a damaged document that the log lacks is lost, whether a read or the write-back meets it first. Watchers are told.
 func TestDamagedDirtyDocumentIsLost(t *testing.T) {
-	for _, finder := range []string{"read", "write-back"} {
+	bursts := slices.Repeat([]string{"burst of reads"}, 8) // each wins its race with the leader's resignation about half of the time
+	for _, finder := range append(bursts, "read", "write-back") {
 		t.Run(finder, func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {
 				const name = "cursors/ann"
@@ -59,8 +61,16 @@ func TestDamagedDirtyDocumentIsLost(t *testing.T) {
 				w.Until(ctx, "the edit", func() bool { return w.Revs[name] == lost.Rev })
 
 				damageLiveDocument(h, leader, key, "lost")
-				if finder == "write-back" {
+				switch finder {
+				case "write-back":
 					flushLive(h, name)
+				case "burst of reads": // the second may arrive before the leader has resigned
+					m := message.New(message.GET)
+					m.Company = companyOf(h, name)
+					m.Data = key
+					for range 2 {
+						leader.Handle(new(*m), func(*message.Message) {})
+					}
 				}
 				if got := fixture.Texts(firstEvent(ctx, t, leader.Heap(), name).Document); got != "kept" {
 					t.Fatalf("read %q", got)
