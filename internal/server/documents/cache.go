@@ -28,7 +28,7 @@ import (
 //	paused   paused()   is queued                               that change or suspension is over; the cache is then closed
 //
 // Paused takes precedence over closed and open. In any state, the end of this node's term as leader makes the cache unused again,
-// and loses its dirty documents (reset).
+// and loses its dirty documents (reset). Once the replica is withdrawn, the cache refuses every request (damage.go).
 //
 // The methods cacheFor and dropStaleCaches belong to the Service. Of the cache's own methods, mayCache, serve, tick and stop take
 // mu, confirmLeadership runs without it, and the others require it.
