@@ -2,7 +2,7 @@ package integration_test
 
 import (
 	"bytes"
-	"slices"
+	"sync/atomic"
 	"testing"
 
 	"dmalloc/client"
@@ -48,8 +48,7 @@ func TestDamagedCleanDocumentIsLoadedAgain(t *testing.T) {
 
 // DOCUMENTS6: a damaged document that the log lacks is lost, whether a read or the write-back meets it first. Watchers are told.
 func TestDamagedDirtyDocumentIsLost(t *testing.T) {
-	bursts := slices.Repeat([]string{"burst of reads"}, 8) // each wins its race with the leader's resignation about half of the time
-	for _, finder := range append(bursts, "read", "write-back") {
+	for _, finder := range []string{"read", "write-back"} {
 		t.Run(finder, func(t *testing.T) {
 			testcluster.Run(t, func(t *testing.T) {
 				const name = "cursors/ann"
@@ -61,16 +60,8 @@ func TestDamagedDirtyDocumentIsLost(t *testing.T) {
 				w.Until(ctx, "the edit", func() bool { return w.Revs[name] == lost.Rev })
 
 				damageLiveDocument(h, leader, key, "lost")
-				switch finder {
-				case "write-back":
+				if finder == "write-back" {
 					flushLive(h, name)
-				case "burst of reads": // the second may arrive before the leader has resigned
-					m := message.New(message.GET)
-					m.Company = companyOf(h, name)
-					m.Data = key
-					for range 2 {
-						leader.Handle(new(*m), func(*message.Message) {})
-					}
 				}
 				if got := fixture.Texts(firstEvent(ctx, t, leader.Heap(), name).Document); got != "kept" {
 					t.Fatalf("read %q", got)
@@ -82,4 +73,26 @@ func TestDamagedDirtyDocumentIsLost(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A leader that has lost a dirty document must not open its cache again while it resigns, or watchers would not learn of the loss.
+func TestWithdrawnLeaderRefusesLiveReads(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		const name = "cursors/ann"
+		h, ctx := testcluster.NewLive(t)
+		leader, heap := heldDocument(ctx, t, h)
+		m := message.New(message.GET)
+		m.Company = companyOf(h, name)
+		m.Data = keyOf(h, name)
+		fixture.SetEntry(ctx, t, heap, name, "at", "lost")
+		damageLiveDocument(h, leader, m.Data, "lost")
+
+		for _, read := range []string{"the read that finds the damage", "the next read"} {
+			var refused atomic.Bool
+			leader.Handle(new(*m), func(a *message.Message) { refused.Store(a.Status != message.Done) })
+			if !refused.Load() {
+				t.Errorf("%s was not refused at once", read)
+			}
+		}
+	})
 }
