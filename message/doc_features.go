@@ -93,6 +93,11 @@
 //	                                  last key's version
 //	FINISH  company, txn              to the home: all participants have committed
 //
+// To allocate, a transaction first sends a RESERVE (section 5) whose home is the company itself. Token is the number of spare
+// blocks of the same size that it would like, and size in the reply is the number of bytes that it got. Its TakeBlock items then
+// allocate any blocks in that extent, aligned as those of MALLOC, and the rest becomes free. Before format 10, token is ignored,
+// and a TakeBlock must cover the whole extent.
+//
 // A PREPARE whose only item is a CheckKeys of size 0 locks that key range against new changes. It is granted
 // even while transactions that were prepared earlier change keys in the range.
 //

@@ -2,8 +2,8 @@ package message
 
 import "time"
 
-// An interactive transaction (client.Session) can stay open for as long as a person types, so its reservations must outlast the
-// two seconds after which a leader reclaims others. Its client renews them instead, with a LOOK that has one of their Txns.
+// A transaction can stay open for as long as its program works or its user types, so the reservations of its new blocks must outlast
+// the two seconds after which a leader reclaims others. Its client renews them instead, with a LOOK that has one of their Txns.
 // That renews all reservations of the same Txn.Client in the company.
 //
 // Only the leader's memory records a renewal, so no log entry depends on it. A new leader starts the time again.
@@ -16,5 +16,5 @@ const (
 	ReservationTTL = 30 * time.Second
 )
 
-// Renewable reports whether t identifies a reservation of an interactive transaction.
+// Renewable reports whether t identifies a reservation that its client renews.
 func (t Txn) Renewable() bool { return t.Seq&RenewableSeq != 0 }

@@ -20,7 +20,7 @@ const (
 	CheckKeys                      // the first Size keys in [Key, Last) must have the digest Data
 	SetKey                         // set Key to Data, of type Value
 	DropKey                        // delete Key
-	TakeBlock                      // allocate the Size bytes at Address, which Of has reserved in this company
+	TakeBlock                      // allocate the Size bytes at Address, which are in the reservation Of in this company
 	FreeBlock                      // free the allocation of Size bytes at Address
 	EditKey                        // merge the edit in Data into the document at Key, of type Value
 	ExtendKey                      // make Key, which must exist, expire after TTL, or never if that is 0; its value and version stay

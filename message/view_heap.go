@@ -46,14 +46,16 @@ type ReserveRequest struct {
 	Size uint64
 	Home uint64 // the ID of the company that decides the transaction, which the receiver must validate
 	Acks Acks
+	// Spare is how many more blocks of this size the client would like. The company may grant fewer, and before format 10 none.
+	Spare uint64
 }
 
 func (v ReserveRequest) Operands() Operands {
-	return Operands{Size: v.Size, Value: v.Home, Length: uint64(v.Acks)}
+	return Operands{Size: v.Size, Value: v.Home, Token: v.Spare, Length: uint64(v.Acks)}
 }
 
 func (m *Message) ReserveRequest() ReserveRequest {
-	return ReserveRequest{Size: m.Size, Home: m.Value, Acks: m.Acks()}
+	return ReserveRequest{Size: m.Size, Home: m.Value, Acks: m.Acks(), Spare: m.Token}
 }
 
 // CommitRequest is a COMMIT. Message.Blocks lists the parts that other companies have reserved.

@@ -289,6 +289,9 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 		if r.Code != message.Done && r.Text == "" {
 			r.Text = refusedBeforeSnapshot
 		}
+		if misleadsRetry(e, m, r) {
+			*r = Result{Code: message.Unsupported, Index: e.index, Text: referred}
+		}
 		c.restoreReport(m, r) // only for an edit of a document, whose report is not stored
 		return
 	}

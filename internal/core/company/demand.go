@@ -29,8 +29,12 @@ func SpaceForValues(n uint64) uint64 {
 // SpaceFor returns an upper bound on how much a request reduces Status.LargestFree. The request must have passed Precheck.
 func SpaceFor(m *message.Message) uint64 {
 	switch m.Op {
-	case message.MALLOC, message.RESERVE:
+	case message.MALLOC:
 		return m.Size + 2*message.PageSize // the extra pages allow for rounding to whole pages
+	case message.RESERVE:
+		footprint := block.Footprint(max(m.Size, 1))
+		spare := min(m.ReserveRequest().Spare, message.WindowSize/footprint)
+		return m.Size + spare*footprint + 2*message.PageSize
 	case message.RUN: // preallocates up to Count blocks
 		q := m.RunRequest()
 		count := min(q.Count, message.WindowSize/message.PageSize)

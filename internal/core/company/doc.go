@@ -104,12 +104,14 @@
 //	COMPANY7  From the first entry of format 10 on, the texts of stored refusals are local: owners may word them differently.
 //	    Raft snapshots keep them for retries. Checksums and heap snapshots omit them, and no result depends on them.
 //
-// Other files state the invariants of transactions (change.go), named allocations (tag.go), the memory of keys and full companies
-// (keyspace.go), and keys with a deadline (expiry.go). Verify (verify.go) checks them all.
+// Other files state the invariants of transactions (change.go) and their allocations (reservation.go), named allocations (tag.go),
+// the memory of keys and full companies (keyspace.go), and keys with a deadline (expiry.go). Verify (verify.go) checks them
+// all.
 //
 // # Other files
 //
 //	spanning.go                       allocations that span companies
+//	reservation.go                    the allocations of a transaction
 //	serial.go                         serials, by which handles recognize their allocations
 //	run.go                            blocks that are preallocated for a node
 //	lease.go, pagefill.go             leases, under which nodes cache pages

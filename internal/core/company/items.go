@@ -77,6 +77,11 @@ func (c *Company) validateItems(rules *rules, m *message.Message, items []messag
 				return refused
 			}
 		}
+		if x.Kind == message.TakeBlock {
+			if refused := checkPadding(items, blocks, next, x); refused != nil {
+				return refused
+			}
+		}
 		if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
 			blocks = slices.Insert(blocks, next, i)
 		}
@@ -112,11 +117,13 @@ func writesNewBlock(b, x *message.Item) bool {
 // validateItem validates x, which is item i of a transaction. An item without a length refers to keys, and any other to bytes.
 func (c *Company) validateItem(rules *rules, m *message.Message, i int, x *message.Item) *Result {
 	n := x.Length()
-	if n == 0 {
+	switch {
+	case n == 0:
 		return c.validateKeyItem(m, i, x)
-	}
-	if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
-		return c.validateBlock(rules, m, x)
+	case x.Kind == message.TakeBlock:
+		return c.validateTake(rules, m, x)
+	case x.Kind == message.FreeBlock:
+		return c.validateFree(rules, m, x)
 	}
 
 	// Check the access as if it were a READ or WRITE of its own.
@@ -178,46 +185,46 @@ func (c *Company) bytesMatch(off uint64, x *message.Item) bool {
 	return bytes.Equal(h.Sum(nil), x.Data)
 }
 
-// validateBlock validates a TakeBlock, which allocates a block in a transaction, or a FreeBlock, which frees one.
-//
-// A client needs a new block's address before it commits. So it first reserves the block with RESERVE, under a separate
-// transaction ID, x.Of, whose home is this company. TakeBlock turns that reservation into an allocation. If it never comes, the
-// reservation is reclaimed.
-func (c *Company) validateBlock(rules *rules, m *message.Message, x *message.Item) *Result {
+// validateFree validates a FreeBlock.
+func (c *Company) validateFree(rules *rules, m *message.Message, x *message.Item) *Result {
 	r, ok := c.recordContaining(x.Address)
 	exists := ok && c.addr(r.at) == x.Address && r.size == x.Size
-	if x.Kind == message.TakeBlock && (!exists || r.state != message.Reserved || c.linkAt(r.at).txn != x.Of) {
-		refused := refuse(message.Conflict, "what was reserved at %s has come back; nothing was done, allocate again", x.Address)
-		return &refused
-	}
 
 	// A FreeBlock may name a block that was preallocated for a node (run.go). Such a block exists for clients only while it is open
 	// (live), which means that the node may have handed it out. Of the marks, only unconfirmed is not one of a run.
 	inRun := r.mark != noMark && r.mark != unconfirmed
-	freesRunBlock := x.Kind == message.FreeBlock && inRun && rules.freeRunBlocks
+	freesRunBlock := inRun && rules.freeRunBlocks
 	if !exists || (freesRunBlock && !r.live()) {
 		refused := c.nothingAt(m.Op, x.Address)
 		return &refused
 	}
 
+	if refused := c.checkBlockChange(rules, m, x, c.extentOf(r)); refused != nil {
+		return refused
+	}
+	if freesRunBlock { // as with FREE, the run's node first gets time to report whether it has handed the block out
+		return c.checkReportOverdue(r)
+	}
+	ordinary := r.state == message.Allocated && !r.isHome && r.mark == noMark
+	if !ordinary {
+		refused := refuse(message.Unsupported, "the allocation at %s cannot be freed in a transaction: it spans companies, or was handed out a moment ago; free it by itself",
+			x.Address)
+		return &refused
+	}
+	return nil
+}
+
+// checkBlockChange has the checks that TakeBlock and FreeBlock share. removed is the extent of the record that x would remove.
+func (c *Company) checkBlockChange(rules *rules, m *message.Message, x *message.Item, removed block.Extent) *Result {
 	// The transaction that allocated the block may still be prepared here. It must end first.
 	request := message.Message{Op: m.Op, Txn: m.Txn}
-	if refused := c.checkFreeable(&request, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
+	if refused := c.checkFreeable(&request, c.off(removed.Addr), removed.Size); refused != nil {
 		return refused
 	}
 
 	if m.Op == message.PREPARE && x.Size > maxPreparedBlock && !rules.largePreparedBlocks {
 		refused := refuse(message.Unsupported, "a transaction over several companies can allocate or free %s at once, not %s; do that by itself",
 			message.SizeText(maxPreparedBlock), message.SizeText(x.Size))
-		return &refused
-	}
-	if freesRunBlock { // as with FREE, the run's node first gets time to report whether it has handed the block out
-		return c.checkReportOverdue(r)
-	}
-	ordinary := r.state == message.Allocated && !r.isHome && r.mark == noMark
-	if x.Kind == message.FreeBlock && !ordinary {
-		refused := refuse(message.Unsupported, "the allocation at %s cannot be freed in a transaction: it spans companies, or was handed out a moment ago; free it by itself",
-			x.Address)
 		return &refused
 	}
 	return nil
@@ -231,6 +238,7 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 		e.Log = slices.Grow(e.Log, len(items))
 	}
 
+	var reservations takenReservations
 	for i := range items {
 		x := &items[i]
 		switch {
@@ -244,8 +252,15 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 			c.setKey(e, x, at) // also for a removal, a new deadline or a move
 			c.logKey(e, m, x.Key, uint64(len(x.Data)))
 			continue
-		case x.Kind == message.TakeBlock || x.Kind == message.FreeBlock:
-			acks = strongerAcks(acks, c.changeBlock(e, m, x))
+		case x.Kind == message.TakeBlock:
+			acks = strongerAcks(acks, c.takeBlock(e, x, &reservations))
+			c.logChange(e, m, x.Address, x.Size)
+			c.noteChange(message.MALLOC, x.Address) // for viewers of the heap
+			continue
+		case x.Kind == message.FreeBlock:
+			acks = strongerAcks(acks, c.freeBlock(e, x))
+			c.logChange(e, m, x.Address, x.Size)
+			c.noteChange(message.FREE, x.Address)
 			continue
 		}
 
@@ -273,30 +288,14 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 	return acks
 }
 
-// changeBlock applies a TakeBlock or a FreeBlock.
-func (c *Company) changeBlock(e *entry, m *message.Message, x *message.Item) message.Acks {
+// freeBlock applies a FreeBlock.
+func (c *Company) freeBlock(e *entry, x *message.Item) message.Acks {
 	r, _ := c.recordAt(c.at(x.Address))
-	switch {
-	case r.mark == open: // a FreeBlock of a block that still belongs to a run
+	if r.mark == open { // the block still belongs to a run
 		c.dropOpen(e, r)
-	case x.Kind == message.FreeBlock:
+	} else {
 		c.removeRecord(r)
-	default: // the reservation becomes an allocation, which ends the transaction that reserved it
-		t := c.linkAt(r.at)
-		c.links.Delete(t)
-		c.linksByTxn.Delete(t)
-		c.ended.add(t.txn, c.clock)
-		r.state = message.Allocated
-		c.records.ReplaceOrInsert(r)
-		c.count++
 	}
-	c.logChange(e, m, x.Address, x.Size)
-
-	effect := message.MALLOC // for viewers of the heap
-	if x.Kind == message.FreeBlock {
-		effect = message.FREE
-	}
-	c.noteChange(effect, x.Address)
 	return r.acks
 }
 

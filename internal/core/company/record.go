@@ -152,14 +152,18 @@ func (c *Company) putLink(t *txnLink) {
 
 // removeRecord deletes a record with its mapping, name and link, zeroes the bytes that are backed here, and frees its addresses.
 func (c *Company) removeRecord(r record) {
+	if !plantedDirty { // an injected bug skips the zeroing that COMPANY3 requires
+		c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(c.backed(r)))
+	}
+	c.removeZeroedRecord(r)
+}
+
+// removeZeroedRecord is removeRecord for a record whose bytes are zero already.
+func (c *Company) removeZeroedRecord(r record) {
 	c.maps.Delete(c.addr(r.at))
 	c.tags.End(r.at)
 
 	n := c.backed(r)
-	if !plantedDirty { // an injected bug skips the zeroing that COMPANY3 requires
-		c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(n))
-	}
-
 	c.used -= n
 	c.charged -= block.Footprint(n)
 	c.unbacked -= block.Footprint(r.size) - block.Footprint(n)

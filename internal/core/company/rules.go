@@ -100,6 +100,8 @@ type rules struct {
 	serials bool
 	// leaderTimesLocks: only the leader's REAP removes an expired lock. Before, a lock expired at a wall-clock deadline, like any key.
 	leaderTimesLocks bool
+	// spareBlocks: a RESERVE gets space for the spare blocks that it asks for. Before, its token was ignored.
+	spareBlocks bool
 }
 
 // rulesByFormat is computed once, so that an entry only needs a pointer to its rules.
@@ -145,6 +147,7 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			localTexts:       format >= 10,
 			serials:          format >= 10,
 			leaderTimesLocks: format >= 10,
+			spareBlocks:      format >= 10,
 		}
 	}
 	return all

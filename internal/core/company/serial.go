@@ -42,10 +42,13 @@ func (c *Company) handleOf(r record) message.Handle {
 	return h
 }
 
-// hasSerial reports whether the extent that starts at a is the one with this serial.
+// hasSerial reports whether the extent that starts at a is the one with this serial. A new block may start anywhere in its
+// reservation.
 func (c *Company) hasSerial(a message.Addr, serial uint64) bool {
 	r, ok := c.recordContaining(a)
 	switch {
+	case ok && r.state == message.Reserved && r.serial == serial:
+		return true
 	case !ok || c.addr(r.at) != a:
 		return false
 	case r.serial == 0: // SERIAL2

@@ -22,7 +22,8 @@ func txnEnded(m *message.Message) Result {
 		m.Txn)
 }
 
-// reserve applies RESERVE, which sets space aside for a part of an allocation.
+// reserve applies RESERVE, which sets space aside for a part of an allocation, or for the blocks of a transaction
+// (reservation.go).
 func (c *Company) reserve(e *entry, m *message.Message) Result {
 	q := m.ReserveRequest()
 	if c.ended.has(m.Txn) {
@@ -30,7 +31,7 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 	}
 	if t, ok := c.linkOf(m.Txn); ok { // a repeated request
 		r, _ := c.recordAt(t.at)
-		if r.isHome || r.size != q.Size || uint64(t.company) != q.Home {
+		if r.isHome || !satisfies(e, r.size, q) || uint64(t.company) != q.Home {
 			return *wrong("transaction %s has %d bytes of home %s at %s already; it cannot reserve %d of home %d, a company holds one extent of a transaction",
 				m.Txn, r.size, t.company, c.addr(t.at), q.Size, q.Home)
 		}
@@ -40,15 +41,16 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 	if !c.fits(e, q.Size) {
 		return c.outOfMemory(e, q.Size)
 	}
-	a, ok := c.takeAddresses(q.Size)
+	size := c.reservationSize(e, q)
+	a, ok := c.takeAddresses(size)
 	if !ok {
 		return c.outOfMemory(e, q.Size)
 	}
 
 	at := c.at(a)
-	r := record{at: at, state: message.Reserved, acks: c.requestedAcks(m), size: q.Size, serial: c.issueSerial(e)}
+	r := record{at: at, state: message.Reserved, acks: c.requestedAcks(m), size: size, serial: c.issueSerial(e)}
 	c.insertRecord(r, &txnLink{txn: m.Txn, at: at, company: message.CompanyID(q.Home)})
-	c.logChange(e, m, a, q.Size)
+	c.logChange(e, m, a, size)
 	return c.reserveResult(r, m.Txn)
 }
 

@@ -26,6 +26,7 @@ var companyStories = []story{
 	{name: "write-back", play: writeBackDocuments, since: 5},
 	{name: "move", play: moveKeysOut, since: 6},
 	{name: "locks", play: expireLocks, since: 6},
+	{name: "spare-blocks", play: reserveSpareBlocks, since: 9},
 	{name: "compaction", play: compactValues, since: 8},
 	{name: "reserve", play: exceedReserve, since: 6, large: true},
 	{name: "parts", play: exceedPartSize, since: 7, large: true},
@@ -147,6 +148,19 @@ func transact(s *script) {
 	stale.Index = s.index
 	s.recover()
 	s.send(stale)
+}
+
+// reserveSpareBlocks asks for spare blocks, which older formats ignore, and tries to allocate only a part of a reservation.
+func reserveSpareBlocks(s *script) {
+	s.beginCompany(64 * kib)
+	reserve := txnStep(message.RESERVE, 1)
+	message.Set(&reserve, message.ReserveRequest{Size: 100, Home: uint64(theCompany), Spare: 3})
+	take := message.Item{Kind: message.TakeBlock, Of: reserve.Txn, Address: s.send(reserve).Address, Size: 50}
+	s.send(change(take))
+
+	take.Size = 100
+	s.send(change(take))
+	s.send(malloc(100))
 }
 
 // placementRecord returns the item that sets the table's placement record. All slots stay in theCompany.
