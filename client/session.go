@@ -25,9 +25,8 @@ type Session struct {
 	h           *Heap
 	id          message.ClientID // the idempotency key of its commit
 	tx          *Tx
-	blocks      map[message.Addr]*newBlock // its allocations (sessionalloc.go)
-	named       map[string]*newBlock       // those to which the commit gives a name
-	renewer     *renewer
+	blocks      map[message.Addr]*newBlock   // its allocations (sessionalloc.go)
+	named       map[string]*newBlock         // those to which the commit gives a name
 	buffered    uint64                       // the bytes of its buffered reads and writes
 	sent        map[message.CompanyID]uint64 // a lower bound on the bytes that the commit sends to each company
 	inDoubt     bool                         // Commit was called, and its outcome is unknown
@@ -51,14 +50,14 @@ func (h *Heap) Begin(ctx context.Context) (*Session, error) {
 		return nil, err
 	}
 	s := &Session{
-		h:       h,
-		id:      rpc.NewID(),
-		blocks:  map[message.Addr]*newBlock{},
-		named:   map[string]*newBlock{},
-		renewer: newRenewer(h),
-		sent:    map[message.CompanyID]uint64{},
+		h:      h,
+		id:     rpc.NewID(),
+		blocks: map[message.Addr]*newBlock{},
+		named:  map[string]*newBlock{},
+		sent:   map[message.CompanyID]uint64{},
 	}
-	s.tx = &Tx{h: h, session: s}
+	const interactive = true
+	s.tx = &Tx{h: h, session: s, reserved: h.Memory.NewReservations(interactive)}
 	return s, nil
 }
 
@@ -222,7 +221,7 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	}
 
 	if err := s.assignNames(ctx); err != nil {
-		s.end()
+		s.ended = true
 		return Committed{}, errors.Join(err, s.releaseBlocks(ctx, false))
 	}
 
@@ -257,7 +256,7 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	}
 
 	// The transaction has committed, or was refused for good.
-	s.end()
+	s.ended = true
 	_ = s.releaseBlocks(ctx, err == nil) // the outcome of the commit matters more
 	if err == nil {
 		done := Committed{Changes: changes, Companies: tx.changedCompanies()}
@@ -279,16 +278,12 @@ func (s *Session) Abort(ctx context.Context) error {
 	if err != nil || s.ended {
 		return err
 	}
-	s.end()
+	s.ended = true
 	if s.inDoubt { // its blocks may be in use; if they are still reserved, they lapse
+		s.tx.reserved.Close()
 		return message.Errorf(message.Unavailable, "cannot abort: a commit was sent, and the outcome is unknown")
 	}
 	return s.releaseBlocks(ctx, false)
-}
-
-func (s *Session) end() {
-	s.ended = true
-	s.renewer.stop()
 }
 
 // explain returns a Conflict error that describes how the data of the failed check x has changed, if that is still visible.

@@ -54,23 +54,25 @@ func (s *Session) malloc(ctx context.Context, size uint64, o MallocOptions) (mes
 		return x, err
 	}
 
+	reserve := s.tx.reserved.Block
 	if o.Name != "" {
 		if err := s.checkNameIsFree(ctx, o.Name); err != nil {
 			return message.Allocation{}, err
 		}
+		reserve = s.tx.reserved.SeparateBlock // assignNames allocates it before the others
 	}
-	x, err := s.tx.reserve(ctx, size, o.Acks)
+	reserved, err := reserve(ctx, size, o.Acks)
 	if err != nil {
-		return x, err
+		return message.Allocation{}, err
 	}
+	s.tx.take(reserved)
 
-	b := &newBlock{Allocation: x, reservation: s.tx.reservationAt(x.Address).Of, name: o.Name}
-	s.blocks[x.Address] = b
+	b := &newBlock{Allocation: reserved.Allocation, reservation: reserved.Txn, name: o.Name}
+	s.blocks[b.Address] = b
 	if o.Name != "" {
 		s.named[o.Name] = b
 	}
-	s.renewer.keep(x.Blocks[0].Company)
-	return x, nil
+	return b.Allocation, nil
 }
 
 // checkNameIsFree refuses a name immediately if the commit could not assign it.
@@ -179,19 +181,23 @@ const sessionCleanupTimeout = 2 * time.Second
 
 // releaseBlocks gives back the blocks of a session that has ended. If it has committed, those are only the ones that it has freed.
 func (s *Session) releaseBlocks(ctx context.Context, committed bool) error {
-	unused := slices.DeleteFunc(slices.Collect(maps.Values(s.blocks)), func(b *newBlock) bool { return committed && !b.freed })
+	taken := map[message.Txn]bool{} // the reservations that the commit has ended
+	var allocated []*newBlock
+	for _, b := range s.blocks {
+		switch {
+		case committed && !b.freed:
+			taken[b.reservation] = true
+		case b.allocated:
+			allocated = append(allocated, b)
+		default:
+			s.h.Memory.NoteFreed(b.Blocks[0].Company, b.Size)
+		}
+	}
+	s.tx.reserved.Release(ctx, taken)
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessionCleanupTimeout)
 	defer cancel()
-	return wait.Each(unused, func(b *newBlock) error {
-		if !b.reservation.IsZero() {
-			_ = s.h.RPC.SendTxnOp(ctx, b.Blocks[0].Company, message.ABORT, b.reservation) // after an error, it lapses
-		}
-		if !b.allocated {
-			s.h.Memory.NoteFreed(b.Blocks[0].Company, b.Size)
-			return nil
-		}
-
+	return wait.Each(allocated, func(b *newBlock) error {
 		err := s.h.Free(b.onlyItself(ctx), b.Address)
 		switch message.CodeOf(err) {
 		case message.Done, message.AlreadyFree, message.NotAllocated:

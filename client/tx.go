@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/client/commit"
+	"dmalloc/internal/client/memory"
 	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/client/scope"
 	"dmalloc/internal/sys/wait"
@@ -34,6 +35,9 @@ type Tx struct {
 	planned *message.Directory // the directory with which its first key was encoded
 	ended   bool               // its function has returned
 	session *Session           // the session that it belongs to, if any
+
+	// reserved is the space for its new blocks, or nil. An attempt to commit a Session has none: that space outlives the attempt.
+	reserved *memory.Reservations
 
 	// These are set only in an attempt of commitOnce.
 	steps     *commit.Steps
@@ -69,19 +73,10 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 
 	for delay := commit.Backoff.First; ; delay = commit.Backoff.Next(delay) {
 		tx := &Tx{h: h, ctx: ctx}
-		userErr := f(tx)
-		tx.ended = true
-		if userErr != nil { // discard the changes, and keep only the checks
-			tx.releaseReservations()
-			tx.items = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() })
-			tx.index = txIndex{}
-		}
-
-		err := tx.commit() // validate even if f failed: its error means nothing if its reads were inconsistent
+		userErr, err := tx.run(f)
 		if err == nil {
 			return userErr
 		}
-		tx.releaseReservations()
 
 		code := message.CodeOf(err)
 		aborted := code == message.Aborted // by clients that it blocked, or by a restore
@@ -100,6 +95,20 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 			return err
 		}
 	}
+}
+
+// run makes one attempt of Atomically. It returns the errors of f and of the commit.
+func (tx *Tx) run(f func(tx *Tx) error) (userErr, commitErr error) {
+	defer tx.releaseReservations() // also if f panics, or they would be renewed forever
+
+	userErr = f(tx)
+	tx.ended = true
+	if userErr != nil { // discard the changes, and keep only the checks
+		tx.releaseReservations()
+		tx.items = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() })
+		tx.index = txIndex{}
+	}
+	return userErr, tx.commit() // validate even if f failed: its error means nothing if its reads were inconsistent
 }
 
 // ReadAt reads len(p) bytes at a. It sees the transaction's own changes.

@@ -19,6 +19,9 @@ func (tx *Tx) commit() error {
 	if err == nil {
 		err = tx.send()
 	}
+	if err == nil {
+		tx.reserved.Close() // the reservations have become allocations
+	}
 	if message.CodeOf(err) != message.Missing {
 		return err
 	}
@@ -162,14 +165,11 @@ func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, r rpc.Repeti
 	once := commit.Once{Client: h.RPC, ID: id, Repetition: r, Progress: h.progress}
 	err = once.Run(ctx, func(steps *commit.Steps) error {
 		tx = &Tx{h: h.derive(steps.Client), ctx: ctx, steps: steps}
-		err := build(tx)
-		if err == nil {
-			err = tx.commit()
+		defer tx.releaseReservations()
+		if err := build(tx); err != nil {
+			return err
 		}
-		if err != nil {
-			tx.releaseReservations()
-		}
-		return err
+		return tx.commit()
 	})
 	return tx, err
 }

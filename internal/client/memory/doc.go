@@ -20,7 +20,7 @@
 //	spanning.go              an allocation in several companies, made with a two-phase commit
 //	keyed.go, referral.go    an allocation under an idempotency key
 //	named.go                 an allocation with a name
-//	reserve.go               an allocation in a transaction
+//	reserv*.go               the allocations of a transaction
 //	transfer.go, large*.go   reads and writes that need several messages; bounds.go and layout.go serve them
 //	sparse*.go               the memory of programs that run with --threads
 //	scope.go                 a context that carries a transaction or a snapshot

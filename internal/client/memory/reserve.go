@@ -4,26 +4,28 @@ import (
 	"cmp"
 	"context"
 
+	"dmalloc/block"
 	"dmalloc/internal/command/scatter"
 	"dmalloc/message"
 )
 
-// Reservation is space that a transaction has set aside for a block. Its commit allocates the block with a TakeBlock item.
-type Reservation struct {
-	message.Allocation
-	Txn message.Txn // identifies the reservation
+// reservation is an extent that a company has set aside for the new blocks of a transaction.
+type reservation struct {
+	block.Extent
+	company message.CompanyID
+	txn     message.Txn // identifies it
+	serial  uint64      // of all its blocks
 }
 
-// RenewableTxn returns the ID for a reservation that its owner renews. seq must be unique.
-func RenewableTxn(owner message.ClientID, seq uint64) message.Txn {
+// renewableTxn returns the ID for a reservation that its owner renews. seq must be unique.
+func renewableTxn(owner message.ClientID, seq uint64) message.Txn {
 	return message.Txn{Client: owner, Seq: message.RenewableSeq | seq}
 }
 
-// Reserve reserves a block in the first company that has the space. If owner is not zero, the reservation belongs to an interactive
-// transaction, which renews it under that ID.
-func (mc *Client) Reserve(ctx context.Context, size uint64, acks message.Acks, owner message.ClientID) (Reservation, error) {
+// reserve sends q to the first company that has the space for one block. owner and interactive are those of Reservations.
+func (mc *Client) reserve(ctx context.Context, q message.ReserveRequest, owner message.ClientID, interactive bool) (reservation, error) {
 	ctx = mc.fenceIfKeyed(ctx)
-	interactive := owner != message.ClientID{}
+	size := q.Size
 
 	var alarm error // the first refusal that a nearly full disk has caused
 	for tried := map[message.CompanyID]bool{}; ; {
@@ -33,20 +35,18 @@ func (mc *Client) Reserve(ctx context.Context, size uint64, acks message.Acks, o
 			c, ok = mc.emptiestCompany(0, tried) // size 0 accepts a company whatever its estimated free space
 		}
 		if !ok && alarm != nil {
-			return Reservation{}, alarm
+			return reservation{}, alarm
 		}
 		if !ok {
-			return Reservation{}, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
+			return reservation{}, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
 		}
 
 		tried[c] = true
 		txn := mc.BeginTxn()
 		m := message.New(message.RESERVE)
-		m.Txn = txn
-		if interactive {
-			m.Txn = RenewableTxn(owner, txn.Seq)
-		}
-		message.Set(m, message.ReserveRequest{Size: size, Home: uint64(c), Acks: acks})
+		m.Txn = renewableTxn(owner, txn.Seq)
+		q.Home = uint64(c)
+		message.Set(m, q)
 		a, err := mc.sendReferable(ctx, c, m, size, mc.Do)
 		mc.EndSeq(txn.Seq)
 		if err == nil {
@@ -59,23 +59,17 @@ func (mc *Client) Reserve(ctx context.Context, size uint64, acks message.Acks, o
 			continue
 		}
 		if err != nil {
-			return Reservation{}, err
+			return reservation{}, err
 		}
 
-		if interactive { // its blocks are placed like those of Malloc, and not together for a quick commit
+		if interactive {
 			mc.NoteAllocated(c, size)
 		}
 		mc.noteReply(ctx, c, a, 0) // updates the estimate of c's free space; 0, because the reply already counts this block
 
 		home, _ := a.Address.Company() // after a referral, it is not c
-		x := message.Allocation{
-			Address: a.Address,
-			Size:    size,
-			State:   message.Allocated,
-			Blocks:  []message.Block{{Address: a.Address, Size: size, Company: home, Behind: a.Address}},
-			Acks:    acks,
-			Handle:  message.Handle{Address: a.Address, Size: size, Serial: a.Allocation().Handle.Serial},
-		}
-		return Reservation{mc.Complete(x), m.Txn}, nil
+		extent := block.Extent{Addr: a.Address, Size: block.Footprint(a.Size)}
+		// A repetition of a keyed request gets the reservation of the first call, which has another ID than m.
+		return reservation{Extent: extent, company: home, txn: a.Txn, serial: a.Allocation().Handle.Serial}, nil
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"io"
 	"math/rand/v2"
+	"slices"
+	"strings"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
@@ -58,11 +60,14 @@ func (s *scenario) free(b block) {
 	s.over = s.over || wasOver
 }
 
-// allocations allocates two blocks of random sizes with one POST to route, and checks that they keep their contents. body is a
-// format that takes the two sizes.
-func (s *scenario) allocations(route, body string) {
-	all := []block{s.newBlock(), s.newBlock()}
-	x := s.step(newHTTP("POST %s", route).withBody(body, len(all[0].content), len(all[1].content)))
+// allocations allocates blocks with one POST to route, and checks that they keep their contents. body is a format that takes their
+// sizes.
+func (s *scenario) allocations(route, body string, all ...block) {
+	var sizes []any
+	for _, b := range all {
+		sizes = append(sizes, len(b.content))
+	}
+	x := s.step(newHTTP("POST %s", route).withBody(body, sizes...))
 	for i, e := range append(x.Results, x.Done...) { // a batch answers in Results, and a transaction in Done
 		all[i].address = e.Address
 	}
@@ -70,11 +75,19 @@ func (s *scenario) allocations(route, body string) {
 }
 
 func mallocInBatch(s *scenario) {
-	s.allocations("/v1/batch/malloc", `{"mallocs":[{"size":%d},{"size":%d}]}`)
+	s.allocations("/v1/batch/malloc", `{"mallocs":[{"size":%d},{"size":%d}]}`, s.newBlock(), s.newBlock())
 }
 
+// mallocInTransaction allocates two blocks of random sizes. Sometimes it adds so many small ones that some share a reservation.
 func mallocInTransaction(s *scenario) {
-	s.allocations("/v1/transactions", `{"do":[{"malloc":{"size":%d}},{"malloc":{"size":%d}}]}`)
+	all := []block{s.newBlock(), s.newBlock()}
+	if s.rng.IntN(2) == 0 {
+		for range 6 {
+			all = append(all, block{content: letters(s.value(), 48)})
+		}
+	}
+	mallocs := slices.Repeat([]string{`{"malloc":{"size":%d}}`}, len(all))
+	s.allocations("/v1/transactions", `{"do":[`+strings.Join(mallocs, ",")+`]}`, all...)
 }
 
 // labels allocates two blocks in a transaction, and gives them the labels x and y. The same transaction uses the labels to write
@@ -123,8 +136,12 @@ func slowBlocks(s *scenario) {
 	defer cancel()
 	size := 1001 + s.frees.Add(1)%1000*2 // an odd number that differs from call to call; s.frees serves only as a counter
 	_ = s.slow.Atomically(ctx, func(tx *client.Tx) error {
-		_, err := tx.Malloc(size)
-		return cmp.Or(err, io.EOF) // any error aborts the transaction
+		for range 10 { // enough for spare blocks
+			if _, err := tx.Malloc(size); err != nil {
+				return err
+			}
+		}
+		return io.EOF // any error aborts the transaction
 	})
 
 	a := s.step(newHTTP("POST /v1/malloc").withBody(`{"size":%d}`, size)).Address
