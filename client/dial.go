@@ -25,8 +25,7 @@ type Conn struct {
 	*Heap
 	Control      *Control // reaches the launcher; nil for a Conn that Connect made
 	transport    io.Closer
-	seeker       *seeker     // nil unless Dial made the Conn
-	renewals     renewalLink // likewise unused otherwise
+	seeker       *seeker // nil unless Dial made the Conn
 	options      Options
 	nodeStarting bool // the dialed node was still starting, so the addresses that it gave may be out of date
 }
@@ -35,7 +34,6 @@ type Conn struct {
 func (c *Conn) Close() error {
 	locks.Close(c.LockClient)
 	c.seeker.close()
-	c.renewals.close()
 	registers.Close(c.RegisterClient)
 	c.RPC.AwaitBackground()
 	c.RPC.Stop()
@@ -227,8 +225,6 @@ func connect(
 		Confirm:   o.Confirm,
 		Spread:    o.Spread,
 		Uptime:    o.Uptime,
-
-		renewalStore: c.renewalStore,
 	})
 	return c
 }

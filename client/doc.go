@@ -165,7 +165,6 @@
 //	heap.go                      Heap, and the construction of its parts
 //	dial.go, options.go          Conn and its connections
 //	format.go                    the refusal of a cluster whose data format is too old
-//	renewal_link.go              further connections, on which lock renewals pass large messages on a slow link
 //	tx*.go                       optimistic transactions. An item is one check or change, and a part is all items for one company.
 //	session.go, transact.go      interactive transactions; transactions as lists
 //	idempotent.go                Idempotent and Again

@@ -82,8 +82,6 @@ type Config struct {
 	Window int
 	// Uptime is Options.Uptime.
 	Uptime func() time.Duration
-
-	renewalStore func() *kv.Store // see locks.Config
 }
 
 // Heap is a client of one heap. It is safe for concurrent use. The package comment lists its methods by subject.
@@ -146,7 +144,7 @@ func New(cfg Config) *Heap {
 	watches := keywatch.New(h.Store)
 	h.TableClient = tables.New(h.Store, watches)
 	h.DocumentClient = documents.New(h.Store, cfg.Pager)
-	h.LockClient = locks.New(locks.Config{Store: h.Store, Watches: watches, Uptime: cfg.Uptime, RenewalStore: cfg.renewalStore})
+	h.LockClient = locks.New(locks.Config{Store: h.Store, Watches: watches, Uptime: cfg.Uptime})
 
 	h.addStatelessFeatures()
 	h.SnapshotClient = snapshots.New(h.RPC, snapshots.Contents{

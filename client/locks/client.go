@@ -29,8 +29,6 @@ type Config struct {
 	Store   *kv.Store
 	Watches *keywatch.Hub
 	Uptime  func() time.Duration // nil means the machine's
-	// RenewalStore returns a store with connections of its own while requests to Store wait for a slow link, and otherwise nil. It may be nil.
-	RenewalStore func() *kv.Store
 }
 
 // Derive returns a LockClient that works through store, and shares the queues of waiters with lc.
@@ -39,12 +37,11 @@ func Derive(lc LockClient, store *kv.Store) LockClient { return LockClient{store
 // New returns the LockClient of a long-lived Heap.
 func New(c Config) LockClient {
 	s := &shared{
-		store:        c.Store,
-		renewalStore: c.RenewalStore,
-		watches:      c.Watches,
-		uptime:       c.Uptime,
-		queues:       map[string]*queue{},
-		handles:      map[*Handle]struct{}{},
+		store:   c.Store,
+		watches: c.Watches,
+		uptime:  c.Uptime,
+		queues:  map[string]*queue{},
+		handles: map[*Handle]struct{}{},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.open, s.interrupt = context.WithCancel(s.ctx)
@@ -53,10 +50,9 @@ func New(c Config) LockClient {
 
 // shared is the state that a client shares with the clients derived from it.
 type shared struct {
-	store        *kv.Store // without an idempotency key
-	renewalStore func() *kv.Store
-	watches      *keywatch.Hub
-	uptime       boottime.Source // a clock that keeps running while the machine is suspended
+	store   *kv.Store // without an idempotency key
+	watches *keywatch.Hub
+	uptime  boottime.Source // a clock that keeps running while the machine is suspended
 
 	// Close works in two stages. It first calls interrupt, with mu held. That ends the context open, and with it the calls in
 	// progress. Cleanups then go on under ctx, until Close calls cancel.
@@ -200,7 +196,7 @@ func (lc LockClient) RenewLock(ctx context.Context, name string, token uint64, t
 	if err != nil {
 		return err
 	}
-	return lc.changeHeld(ctx, name, token, message.Item{Kind: message.ExtendKey, TTL: millis(ttl)})
+	return lc.changeHeld(rpc.Urgently(ctx), name, token, message.Item{Kind: message.ExtendKey, TTL: millis(ttl)})
 }
 
 // ReleaseLock frees a lock. It fails with [ErrLost] if the token no longer holds the lock.

@@ -72,10 +72,10 @@ func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, 
 	sent += got.Waited // when the successful request was sent, after the wait for the lock
 	if h.now()-sent > h.ttl/renewalsPerTTL {
 		sent = h.now()
-		err = lc.renewPromptly(ctx, name, h.token, h.ttl)
+		err = lc.RenewLock(ctx, name, h.token, h.ttl)
 	}
 	if err == nil {
-		err = h.start(sent, func(ctx context.Context) error { return lc.renewPromptly(ctx, name, h.token, h.ttl) })
+		err = h.start(sent, func(ctx context.Context) error { return lc.RenewLock(ctx, name, h.token, h.ttl) })
 	}
 	if err != nil {
 		cleanup, cancel := lc.shared.within(context.WithoutCancel(ctx), rpc.CleanupTimeout)

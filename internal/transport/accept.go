@@ -20,8 +20,8 @@ import (
 //  2. serve registers the connection. The dialer is either a client or another node, and the two are registered differently.
 //  3. conn.run exchanges frames until the connection closes.
 //
-// t.numAccepted enforces Limits.Connections. reserveConnection increments it during the handshake. Whichever function ends the
-// connection after that decrements it: serverHandshake if the rest of the handshake fails, and otherwise serve.
+// Transport.admit counts the connection during the handshake. Whichever function ends the connection after that releases it:
+// serverHandshake if the rest of the handshake fails, and otherwise serve.
 //
 // A refusal has two audiences. refuse sends it to the peer, and t.refused reports it locally, to Config.Refused. sendRefusal
 // combines the two, and refuseHTTP is the form of refuse for a peer that speaks HTTP.
@@ -68,25 +68,13 @@ func (t *Transport) serve(raw net.Conn) {
 	stopWatching := deadpeer.Watch(raw)
 	defer stopWatching()
 
-	nc, h, ok := t.serverHandshake(raw)
+	c, h, ok := t.serverHandshake(raw)
 	if !ok {
 		_ = raw.Close()
 		return
 	}
-	defer t.numAccepted.Add(-1) // releases what reserveConnection has counted
+	defer t.release(c)
 
-	c := &conn{
-		t:           t,
-		nc:          nc,
-		node:        h.from,
-		role:        h.role,
-		incarnation: h.incarnation,
-		class:       h.class,
-		queue:       newQueue(t.cfg.Limits.queueSize(h.class)),
-		address:     nc.RemoteAddr().String(),
-		credential:  h.credentials.name,
-		user:        h.credentials.user,
-	}
 	if tokenLifetime := h.credentials.valid; tokenLifetime != nil {
 		// That context ends when the peer's token is revoked, which must close the connection (AUTH4).
 		stop := context.AfterFunc(tokenLifetime, func() { c.close(errRevoked) })
@@ -118,16 +106,36 @@ func (t *Transport) serve(raw net.Conn) {
 	_ = c.run(t.ctx) // no local request depends on an accepted connection; the dialer reports the failure
 }
 
-// acceptedHello is the hello of an accepted connection, with the role and the credentials of its sender.
+// acceptedHello is the hello of an accepted connection, with the credentials of its sender.
 type acceptedHello struct {
 	hello
-	role        Role
 	credentials credentials
+}
+
+// newAccepted returns the connection whose dialer has sent h.
+func (t *Transport) newAccepted(nc net.Conn, h hello, creds credentials) *conn {
+	c := &conn{
+		t:           t,
+		nc:          nc,
+		node:        h.from,
+		role:        t.peerRole(nc, h, creds.access),
+		incarnation: h.incarnation,
+		class:       h.class,
+		queue:       newQueue(t.cfg.Limits.queueSize(h.class)),
+		address:     nc.RemoteAddr().String(),
+		credential:  creds.name,
+		user:        creds.user,
+	}
+	c.use.last.Store(t.now())
+	if !c.isPeer() {
+		c.queue.shared = &t.replies
+	}
+	return c
 }
 
 // serverHandshake performs the listener's side of the handshake, within Limits.HandshakeTimeout: TLS if it is configured, authentication,
 // and the exchange of hellos. Until it succeeds, the peer costs only a few bytes and the TLS state.
-func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool) {
+func (t *Transport) serverHandshake(raw net.Conn) (*conn, acceptedHello, bool) {
 	defer t.handshakes.Remove(raw)
 
 	// Abort the handshake if the Transport is closed. If that has begun when this function returns, wait for it to finish.
@@ -149,8 +157,14 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 	if !ok {
 		return nil, acceptedHello{}, false
 	}
-	h, creds, ok := t.admitDialer(nc)
+	h, creds, ok := t.checkHandshake(nc)
 	if !ok {
+		return nil, acceptedHello{}, false
+	}
+
+	c := t.newAccepted(nc, h, creds)
+	if why := t.admit(c); why != nil {
+		t.sendRefusal(nc, creds.name, why)
 		return nil, acceptedHello{}, false
 	}
 
@@ -159,15 +173,15 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		err = nc.SetDeadline(time.Time{})
 	}
 	if err != nil {
-		t.numAccepted.Add(-1) // releases what reserveConnection has counted
+		t.release(c)
 		return nil, acceptedHello{}, false
 	}
-	return nc, acceptedHello{hello: h, role: t.peerRole(nc, h, creds.access), credentials: creds}, true
+	return c, acceptedHello{hello: h, credentials: creds}, true
 }
 
-// admitDialer reads the dialer's hello, authenticates the dialer, and decides whether to accept the connection. If so, it has
-// called reserveConnection. Otherwise it tells the dialer why, where that is possible.
-func (t *Transport) admitDialer(nc net.Conn) (hello, credentials, bool) {
+// checkHandshake reads the dialer's hello, authenticates the dialer, and decides whether it may connect. If not, it
+// tells the dialer why, where that is possible.
+func (t *Transport) checkHandshake(nc net.Conn) (hello, credentials, bool) {
 	h, err := readHello(nc)
 	if err != nil {
 		t.handleBadHello(nc, err)
@@ -184,11 +198,7 @@ func (t *Transport) admitDialer(nc net.Conn) (hello, credentials, bool) {
 		return hello{}, credentials{}, false
 	}
 
-	why := t.checkDialer(nc, h, creds)
-	if why == nil {
-		why = t.reserveConnection()
-	}
-	if why != nil {
+	if why := t.checkDialer(nc, h, creds); why != nil {
 		t.sendRefusal(nc, creds.name, why)
 		return hello{}, credentials{}, false
 	}
@@ -224,17 +234,6 @@ func (t *Transport) checkDialer(nc net.Conn, h hello, creds credentials) *messag
 	return nil
 }
 
-// reserveConnection counts one more accepted connection, or returns an error if that would exceed Limits.Connections.
-func (t *Transport) reserveConnection() *message.Error {
-	accepted := int(t.numAccepted.Add(1))
-	if accepted > t.cfg.Limits.Connections {
-		t.numAccepted.Add(-1)
-		return message.Errorf(message.Busy,
-			"node %s has reached its limit of %d connections; close some and try again", t.cfg.Self, t.cfg.Limits.Connections)
-	}
-	return nil
-}
-
 // sendRefusal counts and reports a refused hello, and sends the reason to the dialer. credential names the dialer's token or
 // certificate for the report, and may be "".
 func (t *Transport) sendRefusal(nc net.Conn, credential string, why *message.Error) {
@@ -259,6 +258,9 @@ func (t *Transport) answerHello(nc net.Conn, h hello, creds credentials) error {
 
 	if t.cfg.Guard.OwnerOnly() {
 		own.class |= ownerOnly
+	}
+	if h.from == message.NoNode {
+		own.class |= offersPacing
 	}
 
 	var tokens []byte

@@ -54,8 +54,8 @@ func TestHelloRefused(t *testing.T) {
 			s.expectClosed()
 		})
 	}
-	if w.nodes[0].numAccepted.Load() != 0 {
-		t.Errorf("%d connections are open", w.nodes[0].numAccepted.Load())
+	if open := accepted(w.nodes[0]); open != 0 {
+		t.Errorf("%d connections are open", open)
 	}
 	mustCall(t, w.nodes[1], 0, request(1, "x"))
 }

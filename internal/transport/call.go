@@ -45,7 +45,7 @@ func Funcs(alive func(), done func(*message.Message, error)) Sink { return &func
 func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint64) (id uint64) {
 	m.Source = t.cfg.Self
 	m.Target = to
-	f := frame{kind: kindRequest, src: t.cfg.Self, dst: to}
+	f := frame{kind: kindRequest, src: t.cfg.Self, dst: to, urgent: IsUrgent(s)}
 	pending := pendingRequest{sink: s, tag: tag, local: true} // local: it is not proxied for a client
 	id, e := t.sendRequest(&f, m, pending)
 	if e != nil {
@@ -97,11 +97,14 @@ func (t *Transport) sendOneWay(l *link, q *queue, f *frame, m *message.Message) 
 	return nil
 }
 
-// Forget cancels a request. Its Sink is not called again, except for a call that is already in progress. Forget ignores unknown
-// IDs, including 0.
+// Forget cancels a request. Its Sink is not called again, except for a call that is already in progress. The request may still
+// be delivered, unless it is waiting for a slow link (TRANSPORT22). Forget ignores unknown IDs, including 0.
 func (t *Transport) Forget(id uint64) {
-	if id != 0 {
-		t.pending.remove(id)
+	if id == 0 {
+		return
+	}
+	if w, wasPending := t.pending.remove(id); wasPending {
+		w.queue.abandon(id)
 	}
 }
 
@@ -177,6 +180,7 @@ func (t *Transport) sendThrough(l *link, q *queue, f *frame, m *message.Message,
 	// Register the request before queuing it, because the reply may arrive before this function returns.
 	w.to = f.dst
 	w.queue = q
+	w.urgent = f.urgent
 	// Only proxied requests expire, by the time in started. Reading the clock is the costliest step here, so skip it unless this
 	// request or another pending one is proxied.
 	if !w.local || t.pending.numProxied.Load() > 0 {
@@ -191,6 +195,7 @@ func (t *Transport) sendThrough(l *link, q *queue, f *frame, m *message.Message,
 	if result != putOK {
 		return 0, t.enqueueError(l, q, f.dst, result, err)
 	}
+	q.noteRequest()
 	if lost { // as on a real network, the sender does not learn of the loss
 		return id, nil
 	}

@@ -1,11 +1,8 @@
 package transport
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net"
 	"os"
 	"runtime"
@@ -14,12 +11,6 @@ import (
 	"time"
 
 	"dmalloc/message"
-)
-
-const (
-	nodeBufferSize    = 64 << 10 // maximum read buffer for a connection to a node
-	clientBufferSize  = 16 << 10 // smaller for clients, of which there may be thousands
-	initialBufferSize = 2 << 10  // used until traffic fills it; most pairs of nodes exchange only gossip
 )
 
 // conn is a connection that has completed its handshake. It has a reader goroutine, which dispatches the incoming frames, and a
@@ -42,6 +33,10 @@ type conn struct {
 	credential  string         // names the peer's token or certificate
 
 	numProxied atomic.Int32 // this client's proxied requests in flight
+	use        activity     // whether the connection is idle; only for an accepted one
+
+	// paced is set once the peer is known to understand pacing (pace.go). While the connection runs, its reader owns it.
+	paced bool
 
 	format clientFormat // whether a client may be served
 
@@ -59,6 +54,7 @@ type conn struct {
 
 var (
 	errClosedLocally = errors.New("connection closed locally")
+	errNotReading    = errors.New("the peer is not reading its replies")
 	errRevoked       = errors.New("the peer's token was revoked")
 )
 
@@ -112,92 +108,6 @@ func (c *conn) close(why error) {
 	})
 }
 
-// read reads and dispatches frames until an error occurs. While complete frames remain in its buffer, it corks the send queue,
-// which holds back writes. The output for a whole batch of frames then goes out in one write.
-func (c *conn) read() error {
-	fullBufferSize := nodeBufferSize
-	peerIsClient := c.link == nil && c.t.cfg.Self != message.NoNode
-	if peerIsClient {
-		fullBufferSize = clientBufferSize
-	}
-	socket := &progressReader{c: c}
-	defer socket.cancelFirstReport()
-	r := bufio.NewReaderSize(socket, initialBufferSize)
-
-	maxSize := c.class.maxFrameSize()
-	if c.node == message.NoNode { // a client's frames have no list of relays
-		maxSize = maxMessageFrame
-	}
-	// nextFrame may leave a short frame in r's buffer, where the next read overwrites it. readFrame gives each its own buffer.
-	next := nextFrame
-	if c.class == classBulk {
-		next = readFrame // Config.Chunk may retain the payload
-	} else if c.node == message.NoNode {
-		next = c.nextClientFrame
-	}
-
-	corked := false
-	for {
-		// The next read may block, so send the output of the batch first.
-		if corked && !frameBuffered(r) {
-			if c.manyCallers {
-				c.manyCallers = false
-				runtime.Gosched() // let the callers queue their next requests, so that they share one write
-			}
-			corked = false
-			c.queue.uncork()
-		}
-
-		usePool := c.class == classRaft // Config.Raft does not retain the payload
-		f, err := next(r, maxSize, usePool)
-		if err != nil {
-			return c.readFailed(err)
-		}
-		socket.endFrame(r.Buffered())
-		if !corked {
-			corked = true
-			c.queue.cork()
-		}
-
-		c.t.count(framesIn)
-		c.t.add(bytesIn, lengthSize+headerSize+f.bodySize())
-		c.link.noteHeard() // does nothing for a client, whose link is nil
-		err = c.dispatch(&f)
-		if plantedDouble && err == nil { // only in a test of a planted bug
-			err = c.dispatch(&f)
-		}
-
-		// Switch to the full buffer once the traffic nearly fills the initial one.
-		if r.Size() < fullBufferSize && f.bodySize()+r.Buffered() > initialBufferSize*3/4 {
-			r = growReader(r, socket, fullBufferSize)
-		}
-		// Return a Raft frame's buffer to the pool, unless the frame was relayed: then the buffer may still be in a send queue.
-		if f.kind == kindRaft && f.dst == c.t.cfg.Self {
-			f.recycle()
-		}
-		if err != nil {
-			return c.readFailed(err)
-		}
-	}
-}
-
-// readFailed counts a malformed frame, and returns the reason for closing the connection.
-func (c *conn) readFailed(err error) error {
-	if _, ok := errors.AsType[*FrameError](err); ok {
-		c.t.count(malformedFrames)
-	}
-	if errors.Is(err, io.EOF) {
-		return errors.New("connection closed by the peer")
-	}
-	return err
-}
-
-// growReader returns a reader with a buffer of the given size that continues where r left off.
-func growReader(r *bufio.Reader, from io.Reader, size int) *bufio.Reader {
-	left, _ := r.Peek(r.Buffered())
-	return bufio.NewReaderSize(io.MultiReader(bytes.NewReader(left), from), size)
-}
-
 // write writes the queued frames as they become due, until the queue is closed or a write fails.
 func (c *conn) write() error {
 	socket := socketOf(c.nc)
@@ -206,11 +116,11 @@ func (c *conn) write() error {
 	var taken []segment
 	var out net.Buffers
 	for {
-		var next int64 // if nothing is taken, the timestamp at which a delayed frame is due, or 0
-		var ok bool    // false once the queue is closed
-		taken, next, ok = c.queue.take(c.t.now(), taken[:0])
-		if !ok {
-			return errClosedLocally
+		var next int64 // if nothing is taken, the timestamp at which to look again, or 0
+		var err error
+		taken, next, err = c.queue.take(c.t.now(), taken[:0])
+		if err != nil {
+			return c.writeFailed(err)
 		}
 		if len(taken) == 0 {
 			c.waitForFrames(next)
@@ -219,18 +129,23 @@ func (c *conn) write() error {
 		}
 
 		out = appendBuffers(out[:0], taken)
-		err := c.writeBuffers(socket, out)
+		err = c.writeBuffers(socket, out)
 		clear(out)             // drops the references to the buffers
 		c.queue.written(taken) // frees their space in the queue
 
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			c.t.count(slowClosed)
-			return message.Errorf(message.Unavailable, "the peer has not read any data for %v", c.t.cfg.Limits.WriteTimeout)
-		}
 		if err != nil {
-			return err
+			return c.writeFailed(err)
 		}
 	}
+}
+
+// writeFailed counts a peer that does not read, and returns the reason for closing the connection.
+func (c *conn) writeFailed(err error) error {
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	c.t.count(slowClosed)
+	return message.Errorf(message.Unavailable, "the peer has not read any data for %v", c.t.cfg.Limits.WriteTimeout)
 }
 
 // waitForFrames blocks until the writer is woken or, if next is not 0, until that timestamp.
@@ -300,6 +215,6 @@ func (c *conn) sendOrClose(f *frame, m *message.Message) {
 	result, _ := c.send(f, m)
 	if result == putFull {
 		c.t.count(slowClosed)
-		c.close(errors.New("the peer is not reading its replies"))
+		c.close(errNotReading)
 	}
 }

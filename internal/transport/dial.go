@@ -160,12 +160,15 @@ func (o *dialer) serve(ctx context.Context, q *queue, c *conn) {
 	t := o.link.t
 	c.queue = q
 	c.dialedFor = o.link
+	if c.paced {
+		c.startPacing()
+	}
 	q.peer.Store(c.link)
 	o.serving.Add(1)
 	defer o.serving.Add(-1)
 
-	if c.node != o.link.node { // c leads to another node, which relays
-		t.spawn(func() { o.superviseRelay(ctx, c) }) // checks that the relay works, and keeps trying the node's own address
+	if t.cfg.Self == message.NoNode {
+		t.spawn(func() { o.supervise(ctx, c) })
 	}
 	o.link.noteHeard()
 
@@ -186,7 +189,7 @@ func (o *dialer) closed(q *queue, err error, wasStable bool) {
 	delay := redialBackoff.Delay(o.failures)
 	delay = delay/2 + rand.N(delay/2) // jitter, so that nodes do not redial in lockstep
 
-	// If the queue is no longer the dialer's, the connection was a relayed one that has been given up on purpose (fallback.go).
+	// If the queue is no longer the dialer's, the connection has been given up on purpose (challenge.go).
 	// Its end is then not a failure.
 	if o.queue == q {
 		o.failures++
@@ -304,6 +307,7 @@ func (t *Transport) dialOnce(ctx context.Context, address string, h hello) (*con
 		class:       h.class,
 		link:        t.link(got.from),
 		address:     address,
+		paced:       got.class&offersPacing != 0,
 	}
 	return c, got, nil
 }

@@ -60,6 +60,7 @@ func (c *conn) dispatch(f *frame) error {
 			break
 		}
 		t.link(f.src).noteReply()
+		c.queue.noteReply()
 		if w, ok := t.pending.get(f.id, f.src); ok { // the request stays pending
 			w.alive(*f)
 		}
@@ -70,10 +71,12 @@ func (c *conn) dispatch(f *frame) error {
 			c.manyCallers = true
 		}
 		t.link(f.src).noteReply()
+		c.queue.noteReply()
 		if w, ok := t.pending.take(f.id, f.src); ok {
 			w.reply(*f)
 		} else {
 			t.count(repliesDropped) // canceled, or its connection was lost
+			c.queue.discardReply(f.id)
 		}
 	case kindRelayFailed:
 		c.handleRelayFailure(f)
@@ -93,7 +96,8 @@ func (c *conn) validate(f *frame) error {
 	if f.kind == kindHello || f.kind == kindRefuse {
 		return malformed("unexpected second handshake")
 	}
-	if f.kind.class() != c.class && f.kind != kindRelayFailed {
+	inClass := f.kind.class() == c.class || f.kind == kindRelayFailed
+	if !inClass || f.kind >= kindPing {
 		return malformed("unexpected frame kind %d on a %s connection", f.kind, c.class)
 	}
 
@@ -121,13 +125,16 @@ type inboundRequest struct {
 	path  []message.NodeID // the nodes that relayed the request, if it is traced
 	claim *largeClaim      // released by the final reply; usually nil
 	m     message.Message
+
+	urgent bool // its replies may overtake others
 }
 
 // handleRequest decodes and authorizes a request, and passes it to Config.Handle. from is the original sender, NoNode for a
 // client.
 func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload []byte) error {
 	t := c.t
-	x := &inboundRequest{c: c, id: f.id, src: f.src, from: from, claim: f.claim}
+	x := &inboundRequest{c: c, id: f.id, src: f.src, from: from, claim: f.claim, urgent: f.urgent}
+	c.use.requests.Add(1)
 	m := &x.m
 	if err := message.DecodeTo(m, payload); err != nil { // refuse the request, but keep the connection
 		t.count(malformedFrames)
@@ -191,11 +198,12 @@ func (x *inboundRequest) reply(a *message.Message) {
 		own.Path = x.path
 	}
 
-	back := frame{kind: kindReply, src: c.t.cfg.Self, dst: x.src, id: x.id}
+	back := frame{kind: kindReply, src: c.t.cfg.Self, dst: x.src, id: x.id, urgent: x.urgent}
 	if a.Op == message.ALIVE {
 		back.kind = kindAlive
 	} else {
 		x.claim.release()
+		c.use.requests.Add(-1)
 	}
 	result, err := c.send(&back, &own)
 
@@ -234,6 +242,7 @@ func (c *conn) refuseRequest(f *frame, code message.Code, text string) {
 	refusal.Status = code
 	refusal.Text = text
 	x := inboundRequest{c: c, id: f.id, src: f.src, from: message.NoNode}
+	c.use.requests.Add(1)
 	x.reply(refusal)
 }
 
@@ -325,7 +334,7 @@ func (c *conn) proxy(f, onward *frame) *LinkError {
 	onward.kind = kindProxied
 	onward.prefix = []byte{byte(c.role)}
 	onward.payload = c.withCaller(f.payload) // states who the client is, if the role does not tell
-	client := &proxiedRequest{c: c, id: f.id, to: f.dst, claim: f.claim}
+	client := &proxiedRequest{c: c, id: f.id, to: f.dst, claim: f.claim, urgent: f.urgent}
 	_, e := t.sendRequest(onward, nil, pendingRequest{waiter: client})
 	if e != nil {
 		client.done()
@@ -373,7 +382,7 @@ func (c *conn) handleRelayFailure(f *frame) {
 
 	code := message.Code(f.payload[0]) // see failureFrame
 	if code == message.Unavailable {
-		c.relayFailed.Store(true) // superviseRelay then gives up this connection
+		c.relayFailed.Store(true) // supervise then gives up this connection
 	}
 	w.fail(&LinkError{
 		To:   w.to,
@@ -390,6 +399,8 @@ type proxiedRequest struct {
 	to    message.NodeID
 	claim *largeClaim // usually nil
 	once  sync.Once
+
+	urgent bool // its replies may overtake others
 }
 
 // done stops counting the request toward its client's limit. Only the first call has an effect.
@@ -410,6 +421,7 @@ func (r *proxiedRequest) sendToClient(f frame) {
 	back := f
 	back.dst = message.NoNode
 	back.id = r.id
+	back.urgent = r.urgent
 	back.relays = f.relaysWith(r.c.t.cfg.Self)
 
 	result, _ := r.c.send(&back, nil)

@@ -30,7 +30,8 @@
 // Integers are little endian.
 //
 //	u32  length of the rest of the frame; checked before anything is allocated
-//	u8   kind: hello, refuse, request, alive, reply, relay failed, raft, chunk, chunk ack, proxied
+//	u8   kind: hello, refuse, request, alive, reply, relay failed, raft, chunk, chunk ack, proxied,
+//	     ping, pong, part, urgent
 //	u8   hops: the number of nodes that relayed the frame
 //	u32  source node, u32 destination node; 0xffffffff is a client
 //	u64  ID, which matches a reply to its request
@@ -66,10 +67,11 @@
 //	    large frame grows only as its bytes arrive.
 //	TRANSPORT2  Every send queue is bounded in bytes. When a queue is full, a request fails with Busy, and a Raft frame is
 //	    dropped, because Raft retransmits. A long reply is replaced by a Busy reply. If even a short reply does not fit, the
-//	    connection to the slow reader is closed.
+//	    connection to the slow reader is closed. The queues of a node's clients also share one bound (clients.go).
 //	TRANSPORT3  The accept loop only accepts. Each handshake runs in its connection's goroutine, under a deadline. When too many
 //	    handshakes are in progress, the oldest is evicted. No accept error ends the loop before Close.
-//	TRANSPORT4  Frames of one class on one link stay in order, even if the link's delay changes.
+//	TRANSPORT4  Frames of one class on one link stay in order, even if the link's delay changes. Only an urgent request and its
+//	    replies may overtake others.
 //	TRANSPORT5  Sink.Done is called exactly once for each request, unless the caller calls Forget. If a LinkError's Sent is
 //	    false, no byte of the request left this process.
 //	TRANSPORT6  The peer of a connection must be the source of each frame on it, or the frame's last relay. Raft frames for or
@@ -103,6 +105,13 @@
 //	TRANSPORT19 Requests that are longer than any transaction of the guaranteed size share one budget of bytes for all clients.
 //	    Beyond it, a node discards such a request as it arrives, and replies Busy (large.go).
 //	TRANSPORT20 No request of a client from before the previous data format is handled or relayed (clientformat.go).
+//	TRANSPORT21 Between a client and a node, each side has only as many bytes in flight as the link delivers in half a second to
+//	    a second (pace.go, window.go).
+//	TRANSPORT22 If such a connection is backed up, the requests and replies that nobody awaits are dropped, even in the middle of a
+//	    frame (abandon.go).
+//	TRANSPORT23 Clients cannot take the connections that nodes need, and an idle client gives way to a new one (clients.go).
+//	TRANSPORT24 A client replaces a silent connection when, and only when, a new one reaches the node first (challenge.go). It also
+//	    gives up a silent relay for which there is no replacement.
 //
 // The package knows nothing of Dragonboat or of the directory's rules, and never retries a request. Package client retries,
 // and package owner connects Dragonboat to the transport. Next: package owner.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"dmalloc/internal/core/backoff"
@@ -20,17 +19,15 @@ import (
 // requests (TRANSPORT15).
 //
 //  1. connect tries the node's own address and the seeds, and takes the first connection that works.
-//  2. While a connection is relayed, superviseRelay checks that it still works, and keeps trying the node's own address.
+//  2. While a connection is relayed, supervise (challenge.go) checks that it still works, and keeps trying the node's own address.
 //  3. Once the own address has worked, connect uses only that. If it keeps failing, recheckSeeds tries the seeds in the
 //     background.
 //
 // The client has one dialer for each node, named o below. It remembers in o.reach what has worked, and o.queue is the send queue of
 // its current connection. Comparing queues thus tells whether a connection is still the current one.
 
-const (
-	seedAttempts  = 3                      // dials for one connection; a load balancer may send each to a different node
-	relayInterval = 250 * time.Millisecond // between two checks of a relayed connection
-)
+// seedAttempts is the number of dials for one connection. A load balancer may send each to a different node.
+const seedAttempts = 3
 
 // recheckBackoff separates the attempts to switch between a node's own address and the seeds. The first delay is long enough for
 // a failover to finish.
@@ -234,89 +231,6 @@ func (o *dialer) recheckDue() bool {
 		o.recheckAfter = 2 * recheckBackoff.First
 	}
 	return !first
-}
-
-// superviseRelay retires the relayed connection c when the node stops answering through it, or when a direct one has replaced it.
-// To retire it means to send no more requests through it, and to close it when those in flight have finished.
-func (o *dialer) superviseRelay(ctx context.Context, c *conn) {
-	// While c is in use, keep dialing the node's own address in the background, and keep checking the relay.
-	current, retire := context.WithCancel(ctx) // current lasts while c is the connection to use
-	var direct sync.WaitGroup
-	direct.Go(func() {
-		defer retire()
-		o.recheckDirect(current, c.queue)
-	})
-
-	for wait.Sleep(current, relayInterval) {
-		if !o.relayWorks(current, c) {
-			break
-		}
-	}
-	retire()
-	direct.Wait()
-
-	// Send no more requests through this connection.
-	c.queue.retired.Store(true)
-	o.mu.Lock()
-	if o.queue == c.queue {
-		o.queue = nil
-		o.disconnect = nil
-		o.failures = 0
-	}
-	o.mu.Unlock()
-
-	// Let the requests in flight finish.
-	for wait.Sleep(ctx, relayInterval) {
-		if c.queue.inFlight.Load() <= 0 {
-			break
-		}
-	}
-
-	c.close(errClosedLocally)
-}
-
-// relayWorks reports whether the node still answers through the relayed connection c. A relay that is frozen or partitioned
-// reports no error, so if requests are waiting and no reply has arrived lately, relayWorks probes the node.
-func (o *dialer) relayWorks(ctx context.Context, c *conn) bool {
-	t, node := o.link.t, o.link.node
-	idle := c.queue.inFlight.Load() == 0
-	if idle || time.Since(t.LastReply(node)) < relayInterval || t.Moving(node) {
-		return !c.relayFailed.Load() // set when the relay has reported that it cannot reach a node
-	}
-
-	begin := time.Now()
-	answered := func() bool { // a reply to any other request is as good as the probe's, and so is a part of one
-		return t.LastReply(node).After(begin) || t.Moving(node)
-	}
-	probing, cancel := context.WithTimeout(ctx, relayInterval+2*c.roundTrip)
-	defer cancel()
-	_, err := t.Call(probing, node, message.New(message.TEST), nil)
-	if err == nil || answered() {
-		return true
-	}
-	if probing.Err() == nil { // the probe was refused, not delayed
-		return false
-	}
-	return o.survivesChallenge(ctx, c, answered)
-}
-
-// survivesChallenge decides about a relayed connection c whose probe is late. It may only be waiting for its turn on a slow link
-// that other connections fill, and replacing it would then send all its requests a second time. No timeout can tell, so it races
-// against a new connection, whose handshake has to cross the same link. If c loses, the new one takes its place.
-func (o *dialer) survivesChallenge(ctx context.Context, c *conn, answered func() bool) bool {
-	dialing, cancel := context.WithTimeout(ctx, maxProgressGap)
-	defer cancel()
-	challenger, err := seeds.First(dialing, o.link.t.chooseSeeds(), o.dialSeed)
-	if err != nil {
-		return answered()
-	}
-
-	if answered() {
-		_ = challenger.Close()
-		return true
-	}
-	o.adopt(ctx, c.queue, challenger)
-	return false
 }
 
 // recheckDirect dials the node's address until that works. The new connection then replaces the one whose queue is q.

@@ -25,6 +25,12 @@ const (
 	kindChunkAck         // one byte: chunkAccepted or chunkRefused
 	kindProxied          // a client's request that the source node proxies: one byte for the client's role, then the message
 
+	// Only a paced connection has the remaining kinds (pace.go).
+	kindPing   // asks for a pong, which shows that everything before it has been read
+	kindPong   // from a client, it has the IDs of requests whose replies nobody awaits
+	kindPart   // some bytes of a long frame; the ID is how many are still to come; with no bytes, the frame is abandoned
+	kindUrgent // a request that has overtaken others, and whose reply may do the same
+
 	kindEnd
 )
 
@@ -96,8 +102,28 @@ type frame struct {
 	parts     [][]byte    // outgoing frames only: bytes that follow payload; long parts are written without copying
 	relays    []byte      // the IDs of the nodes that relayed the frame, hopSize bytes each
 	pooled    *[]byte     // the pooled buffer that payload and relays point into, if any
+	urgent    bool        // on a paced connection it overtakes other frames, if it is short
 	transient bool        // payload and relays are valid only until the next frame is read
 	claim     *largeClaim // what a client's large request holds of the node's budget for those (large.go); otherwise nil
+}
+
+// header is the beginning of an encoded frame.
+type header struct {
+	size int // of the whole frame, including its length
+	kind kind
+	src  message.NodeID
+	id   uint64
+}
+
+// headerOf returns the header at the start of b. It checks nothing.
+func headerOf(b []byte) header {
+	fields := b[lengthSize : lengthSize+headerSize]
+	return header{
+		size: lengthSize + int(binary.LittleEndian.Uint32(b)),
+		kind: kind(fields[0]),
+		src:  message.NodeID(binary.LittleEndian.Uint32(fields[2:])),
+		id:   binary.LittleEndian.Uint64(fields[10:]),
+	}
 }
 
 // FrameError reports a malformed frame or a protocol violation.
@@ -176,6 +202,11 @@ func (f *frame) lastHop() message.NodeID {
 
 // expectsReply reports whether the sender of such a frame waits for a reply.
 func (k kind) expectsReply() bool { return k == kindRequest || k == kindProxied || k == kindChunk }
+
+// isReply reports whether such a frame answers another.
+func (k kind) isReply() bool {
+	return k == kindAlive || k == kindReply || k == kindRelayFailed || k == kindChunkAck || k == kindPong
+}
 
 // isNode reports whether n is a valid node ID. NoNode, which stands for a client, is not.
 func isNode(n message.NodeID) bool { return n < message.MaxNodes }

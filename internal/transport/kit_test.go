@@ -132,6 +132,13 @@ func mustCall(t testing.TB, tr *Transport, to message.NodeID, m *message.Message
 // stat returns the value of a counter.
 func stat(tr *Transport, c counter) uint64 { return tr.counters[c].Load() }
 
+// accepted returns the number of accepted connections that are past their handshake.
+func accepted(tr *Transport) int {
+	tr.admissions.mu.Lock()
+	defer tr.admissions.mu.Unlock()
+	return tr.admissions.peers + len(tr.admissions.clients)
+}
+
 // linkError returns err as a *LinkError, and fails the test if it is not one.
 func linkError(t testing.TB, err error) *LinkError {
 	t.Helper()

@@ -29,6 +29,7 @@ type pendingRequest struct {
 	waiter  waiter
 	to      message.NodeID
 	local   bool   // true if a local caller made it, and will cancel it; false if it is proxied for a client, and will expire
+	urgent  bool   // it was sent ahead of other frames, if it could be
 	queue   *queue // the queue that it was sent through
 	started int64  // when it was sent, as a timestamp; may be 0 for a local request, which does not expire
 }
@@ -142,11 +143,11 @@ func (p *pendingTable) get(id uint64, from message.NodeID) (pendingRequest, bool
 	return w, ok && w.to == from
 }
 
-// queueOf returns the queue through which a request was sent, or nil if the request is not pending.
-func (p *pendingTable) queueOf(id uint64) *queue {
+// find returns a request, whichever node it was sent to. Its queue is nil if it is not pending.
+func (p *pendingTable) find(id uint64) pendingRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.requests[id].queue
+	return p.requests[id]
 }
 
 // take is like get, but also removes the request.

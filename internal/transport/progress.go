@@ -94,7 +94,7 @@ func (c *conn) reportProgress() {
 		return
 	}
 
-	report := frame{kind: kindAlive, src: c.t.cfg.Self, dst: message.NoNode, id: progressID}
+	report := frame{kind: kindAlive, src: c.t.cfg.Self, dst: message.NoNode, id: progressID, urgent: true}
 	_, _ = c.send(&report, message.New(message.ALIVE)) // if the queue is full, the client has other bytes to receive
 }
 
@@ -129,7 +129,8 @@ func (t *Transport) Moving(to message.NodeID) bool { return time.Since(t.Moved(t
 // passed must not block. It is also called if the request is no longer pending, or the connection fails. If the probe cannot be
 // sent now, because the connection is still being dialed or its queue is full, ok is false. probe can be passed to Forget.
 func (t *Transport) Barrier(id uint64, passed func()) (probe uint64, ok bool) {
-	q := t.pending.queueOf(id)
+	request := t.pending.find(id)
+	q := request.queue
 	if q == nil {
 		passed()
 		return 0, true
@@ -143,15 +144,15 @@ func (t *Transport) Barrier(id uint64, passed func()) (probe uint64, ok bool) {
 	m.Source = t.cfg.Self
 	m.Target = peer.node
 	m.Final = peer.node
-	f := frame{kind: kindRequest, src: t.cfg.Self, dst: peer.node}
+	f := frame{kind: kindRequest, src: t.cfg.Self, dst: peer.node, urgent: request.urgent}
 	sink := Funcs(nil, func(*message.Message, error) { passed() })
 	probe, e := t.sendThrough(peer, q, &f, m, pendingRequest{sink: sink, local: true})
 	return probe, e == nil
 }
 
-// Retired reports whether a pending request was sent on a relayed connection that has since been given up. A copy of it would
+// Retired reports whether a pending request was sent on a connection that has since been given up. A copy of it would
 // take another connection.
 func (t *Transport) Retired(id uint64) bool {
-	q := t.pending.queueOf(id)
+	q := t.pending.find(id).queue
 	return q != nil && q.retired.Load()
 }

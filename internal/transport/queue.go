@@ -1,34 +1,12 @@
 package transport
 
 import (
-	"encoding/binary"
 	"net"
 	"sync"
 	"sync/atomic"
 
 	"dmalloc/message"
 )
-
-const (
-	segmentSize  = 64 << 10 // size of the pooled buffers that small frames share
-	minZeroCopy  = 16 << 10 // payloads of at least this size are written without copying
-	maxWriteSize = 1 << 20  // about the most that the writer takes from its queue at once
-)
-
-var segmentPool = sync.Pool{
-	New: func() any {
-		b := make([]byte, 0, segmentSize)
-		return &b
-	},
-}
-
-// segment is a contiguous part of the outgoing byte stream: many small frames, or a part of a large one.
-type segment struct {
-	b        []byte
-	due      int64        // earliest timestamp for writing it; 0 means immediately
-	requests []requestRef // the requests whose frames begin in this segment
-	pooled   *[]byte      // the pooled buffer that backs b, if any
-}
 
 // requestRef identifies a request by its source node and ID.
 type requestRef struct {
@@ -44,16 +22,18 @@ type requestRef struct {
 //	put … put ── wake ──▶ take, written     the writer, which may block on the peer
 //	          └─ flush ─▶ tryWrite          what the socket does not accept at once is left to the writer
 //
-// The bytes that are being written go out first, then those in q.unwritten, and then those in q.segments. Only one goroutine
-// writes at a time, and it sets q.writing meanwhile. Small frames are copied into shared segments. A large payload is a segment
-// of its own, and is not copied.
+// The bytes that are being written go out first, then those in q.unwritten, those in q.ahead, and those in q.segments. Only one
+// goroutine writes at a time, and it sets q.writing meanwhile.
 type queue struct {
 	maxBytes int
 	wake     chan struct{} // capacity 1; signals that there are frames to take, or that the queue was closed
 	inFlight atomic.Int32  // requests sent through the queue that await a reply
 
 	peer    atomic.Pointer[link] // the node at the other end of a dialed connection; nil until the dial has succeeded
-	retired atomic.Bool          // the connection is relayed, and takes no more requests (fallback.go)
+	retired atomic.Bool          // the connection has been replaced, and takes no more requests (challenge.go)
+
+	unanswered atomic.Bool   // a request has been sent since the last reply arrived
+	asked      chan struct{} // capacity 1; signals that unanswered has been set
 
 	// registering is read-locked by a sender from the registration of its request until that is queued or rejected.
 	// unsentRequests locks it to wait for those senders.
@@ -62,9 +42,12 @@ type queue struct {
 	batched bool // a replyBatch lists the queue among those to flush later; guarded by replyBatch.mu
 
 	mu        sync.Mutex               // guards what follows
-	segments  []segment                // the frames that wait to be written; put appends to it
-	unwritten []segment                // the remainder of a partial flush; written before segments
-	bytes     int                      // bytes in unwritten and segments, plus those being written
+	segments  frameList                // the frames that wait for their turn
+	ahead     frameList                // short frames that wait neither for those nor for the window
+	unwritten []segment                // the remainder of a partial flush
+	bytes     int                      // in the three above, plus those being written
+	shared    *replyBudget             // also counts bytes; nil unless the queue has a node's replies to a client
+	pacer     *pacer                   // nil unless the connection is paced
 	tryWrite  func([]byte) (int, bool) // writes without blocking, and reports whether it wrote all; nil if unsupported
 	writing   bool                     // the writer or flush is writing
 	corks     int                      // calls of cork that have not been undone
@@ -83,11 +66,12 @@ const (
 	putTooManyPending           // the pending table is full
 )
 
-func newQueue(maxBytes int) *queue { return &queue{maxBytes: maxBytes, wake: make(chan struct{}, 1)} }
+func newQueue(maxBytes int) *queue {
+	return &queue{maxBytes: maxBytes, wake: make(chan struct{}, 1), asked: make(chan struct{}, 1)}
+}
 
 // put appends a frame, which is not written before the timestamp due. If m is not nil, its encoding is the payload. The queue
-// may retain the frame's payload and the Data of a long reply, so the caller must not modify them; everything else is copied. An
-// empty queue accepts a frame of any size, so that a frame above the limit can still be sent.
+// may retain a long payload and the Data of a long reply, so the caller must not modify them; everything else is copied.
 func (q *queue) put(f *frame, m *message.Message, due int64) (putResult, error) {
 	size := lengthSize + headerSize + f.bodySize()
 	if m != nil {
@@ -99,18 +83,51 @@ func (q *queue) put(f *frame, m *message.Message, due int64) (putResult, error) 
 	if q.closed {
 		return putClosed, nil
 	}
-	if q.bytes > 0 && q.bytes+size > q.limit(f, size) {
+	if !q.hasSpace(f.kind, size) {
 		return putFull, nil
 	}
 
+	list := &q.segments
+	if f.urgent && q.pacer != nil && size <= minZeroCopy {
+		list = &q.ahead
+		if f.kind == kindRequest {
+			f.kind = kindUrgent
+		}
+	}
 	if m == nil {
-		q.appendFrame(f, due)
+		q.count(list.addFrame(f, due))
 		return putOK, nil
 	}
-	if err := q.encode(f, m, size, due); err != nil {
+
+	added, err := list.addMessage(f, m, size, due)
+	if err != nil {
 		return putUnencodable, err
 	}
+	q.count(added)
 	return putOK, nil
+}
+
+// hasSpace reports whether the queue may take a frame. Short replies get extra space, so that a long reply that does not fit can
+// be replaced by a short Busy reply. The queue's own limit does not apply to its only frame, so that a frame above the limit can
+// still be sent. q.mu must be held.
+func (q *queue) hasSpace(k kind, size int) bool {
+	shortReply := k.isReply() && size <= minZeroCopy
+	limit := q.maxBytes
+	if shortReply {
+		limit *= 2
+	}
+
+	total := q.bytes + size
+	withinOwn := q.bytes == 0 || total <= limit
+	return withinOwn && (q.shared == nil || total <= q.shared.allowance(shortReply))
+}
+
+// count records that the queue has grown or shrunk. q.mu must be held.
+func (q *queue) count(bytes int) {
+	q.bytes += bytes
+	if q.shared != nil {
+		q.shared.used.Add(int64(bytes))
+	}
 }
 
 // wakeWriter wakes the writer goroutine unconditionally, unlike notify. It does not block.
@@ -138,6 +155,13 @@ func (q *queue) exceedsDirectWrite() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bytes > maxDirectWrite
+}
+
+// hasFrames reports whether anything is waiting or being written.
+func (q *queue) hasFrames() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes > 0
 }
 
 // cork defers the effect of notify and flush until the matching uncork.
@@ -173,14 +197,14 @@ func (q *queue) flush() {
 	}
 	// Move the frames to unwritten, and write them without the lock. Other senders can meanwhile add to segments.
 	q.writing = true
-	q.unwritten, q.segments = q.segments, q.unwritten // unwritten is empty
+	q.unwritten = q.pop(0, q.unwritten) // unwritten is empty
 	q.mu.Unlock()
 
 	written := q.writeDirectly()
 
 	q.mu.Lock()
 	q.writing = false
-	q.bytes -= written
+	q.count(-written)
 	needsWriter := !q.isEmpty() || q.closed // something is left, or the writer must learn that the queue is closed
 	q.mu.Unlock()
 	if needsWriter {
@@ -189,7 +213,7 @@ func (q *queue) flush() {
 }
 
 // isEmpty reports whether no segment is waiting to be written. q.mu must be held.
-func (q *queue) isEmpty() bool { return len(q.unwritten)+len(q.segments) == 0 }
+func (q *queue) isEmpty() bool { return len(q.unwritten)+len(q.ahead)+len(q.segments) == 0 }
 
 // canWriteDirectly reports whether flush may try to write the whole queue itself. q.mu must be held.
 func (q *queue) canWriteDirectly() bool {
@@ -227,210 +251,50 @@ func (q *queue) writeDirectly() (written int) {
 	return written
 }
 
-// limit returns how many bytes the queue may hold after f is added. Short replies get extra space, so that a long reply that does
-// not fit can be replaced by a short Busy reply.
-func (q *queue) limit(f *frame, size int) int {
-	switch f.kind {
-	case kindAlive, kindReply, kindRelayFailed, kindChunkAck:
-		if short := size <= minZeroCopy; short {
-			return 2 * q.maxBytes
-		}
-	}
-	return q.maxBytes
-}
-
-// estimateSize returns an upper estimate of the size of m's encoding.
-func estimateSize(m *message.Message) int {
-	const (
-		fixedFields  = 256
-		blockSize    = 40
-		pathNodeSize = 5
-	)
-	lists := len(m.Blocks)*blockSize + len(m.Path)*pathNodeSize + len(m.NameChecks)*message.NameCheckSize
-	return fixedFields + len(m.Data) + len(m.Text) + lists
-}
-
-// encode appends a frame whose payload is the encoding of m. size is an upper estimate of the frame's size.
-func (q *queue) encode(f *frame, m *message.Message, size int, due int64) error {
-	if f.kind == kindReply && len(m.Data) >= minZeroCopy {
-		return q.encodeZeroCopy(f, m, size-len(m.Data), due)
-	}
-
-	s := q.segmentFor(size, due)
-	start := len(s.b)
-	b := f.appendHeader(s.b, 0) // the length is set below, once it is known
-	b, err := m.Append(b)
-	if err != nil {
-		return err // s.b keeps its old length, so the partial encoding is discarded
-	}
-
-	b = append(b, f.relays...)
-	putLength(b[start:], len(b)-start-lengthSize)
-	s.b = b
-	q.bytes += len(b) - start
-	if f.kind == kindRequest { // remember it, so that close can tell which requests were never sent
-		s.requests = append(s.requests, requestRef{f.src, f.id})
-	}
-	return nil
-}
-
-// encodeZeroCopy encodes a reply with a long Data field, which becomes a separate segment and is not copied. That is safe because
-// the data of a reply is never modified.
-func (q *queue) encodeZeroCopy(f *frame, m *message.Message, size int, due int64) error {
-	s := q.segmentFor(size, due)
-	start := len(s.b)
-	b := f.appendHeader(s.b, 0)     // the length is set below, once it is known
-	b, at, err := m.AppendAround(b) // encodes all of m except for the bytes of m.Data
-	if err != nil {
-		return err
-	}
-
-	// m.Data belongs at b[at]. Copy what follows it, because that goes into a later segment.
-	rest := append([]byte(nil), b[at:]...)
-	rest = append(rest, f.relays...)
-	length := at - start + len(m.Data) + len(rest)
-	putLength(b[start:], length-lengthSize)
-	s.b = b[:at]
-	q.bytes += length
-
-	q.segments = append(q.segments, segment{b: m.Data, due: due})
-	if len(rest) > 0 {
-		s = q.segmentFor(len(rest), due)
-		s.b = append(s.b, rest...)
-	}
-	return nil
-}
-
-// putLength overwrites the length at the start of an encoded frame.
-func putLength(b []byte, n int) {
-	binary.LittleEndian.PutUint32(b, uint32(n))
-}
-
-// appendFrame appends a frame whose payload is already encoded. A large payload becomes a separate segment and is not copied.
-func (q *queue) appendFrame(f *frame, due int64) {
-	if len(f.parts) > 0 {
-		q.appendParts(f, due)
-		return
-	}
-
-	bodySize := f.bodySize()
-	frameSize := lengthSize + headerSize + bodySize
-	q.bytes += frameSize
-
-	// need is what is copied next to the header. For a large payload, that is only the prefix.
-	need := frameSize
-	large := len(f.payload) >= minZeroCopy
-	if large {
-		need -= len(f.payload) + len(f.relays)
-	}
-	s := q.segmentFor(need, due)
-	if f.kind.expectsReply() { // remember it, so that close can tell which requests were never sent
-		s.requests = append(s.requests, requestRef{f.src, f.id})
-	}
-	s.b = f.appendHeader(s.b, bodySize)
-	s.b = append(s.b, f.prefix...)
-	if !large {
-		s.b = append(s.b, f.payload...)
-		s.b = append(s.b, f.relays...)
-		return
-	}
-
-	q.segments = append(q.segments, segment{b: f.payload, due: due})
-	if len(f.relays) > 0 {
-		s = q.segmentFor(len(f.relays), due)
-		s.b = append(s.b, f.relays...)
-	}
-}
-
-// appendParts is appendFrame for a payload with several parts.
-func (q *queue) appendParts(f *frame, due int64) {
-	bodySize := f.bodySize()
-	q.bytes += lengthSize + headerSize + bodySize
-	s := q.segmentFor(lengthSize+headerSize+len(f.prefix), due)
-	if f.kind.expectsReply() {
-		s.requests = append(s.requests, requestRef{f.src, f.id})
-	}
-	s.b = f.appendHeader(s.b, bodySize)
-	s.b = append(s.b, f.prefix...)
-
-	add := func(p []byte) {
-		switch {
-		case len(p) >= minZeroCopy:
-			q.segments = append(q.segments, segment{b: p, due: due})
-		case len(p) > 0:
-			s := q.segmentFor(len(p), due)
-			s.b = append(s.b, p...)
-		}
-	}
-	add(f.payload)
-	for _, p := range f.parts {
-		add(p)
-	}
-	add(f.relays)
-}
-
-// segmentFor returns a segment with space for size more bytes. It reuses the last segment if the bytes fit and have the same due
-// time.
-func (q *queue) segmentFor(size int, due int64) *segment {
-	if n := len(q.segments); n > 0 {
-		last := &q.segments[n-1]
-		fits := cap(last.b)-len(last.b) >= size
-		if last.pooled != nil && last.due == due && fits {
-			return last
-		}
-	}
-
-	// A large size gets a buffer of its own, and anything else a pooled one that later frames can share.
-	s := segment{due: due}
-	if size > minZeroCopy {
-		s.b = make([]byte, 0, size)
-	} else {
-		s.pooled = segmentPool.Get().(*[]byte)
-		s.b = (*s.pooled)[:0]
-	}
-	q.segments = append(q.segments, s)
-	return &q.segments[len(q.segments)-1]
-}
-
-// take moves up to about maxWriteSize bytes of due segments to out. The caller must pass them to written afterward. If nothing is
-// due, next is the due time of the first segment, or 0 if the writer should wait for a wakeup. ok is false once the queue is
-// closed.
-func (q *queue) take(now int64, out []segment) (_ []segment, next int64, ok bool) {
+// take moves the bytes that may be written now to out. The caller must pass them to written afterward. If there are none, next
+// is when the writer should look again, or 0 if it should wait for a wakeup. An error ends the connection.
+func (q *queue) take(now int64, out []segment) (_ []segment, next int64, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
-		return out, 0, false
+		return out, 0, errClosedLocally
 	}
 	if q.writing { // flush is writing, and wakes the writer if anything remains
-		return out, 0, true
+		return out, 0, nil
 	}
 
-	// The remainder of a partial flush goes first.
 	if len(q.unwritten) > 0 {
 		out = append(out, q.unwritten...)
 		clear(q.unwritten)
 		q.unwritten = q.unwritten[:0]
-		q.writing = true
-		return out, 0, true
+	} else {
+		out = q.pop(now, out)
+	}
+	q.writing = len(out) > 0
+
+	switch {
+	case q.writing || len(q.segments) == 0:
+		return out, 0, nil
+	case q.pacer != nil:
+		next, err = q.pacer.awaitPong(now)
+		return out, next, err
+	}
+	return out, q.segments[0].due, nil
+}
+
+// pop moves the bytes for one write to out, up to about maxWriteSize. q.mu must be held.
+func (q *queue) pop(now int64, out []segment) []segment {
+	if q.pacer != nil {
+		return q.popPaced(out)
 	}
 
-	// Count the leading segments that are due.
-	n := 0
-	bytes := 0
-	for n < len(q.segments) && bytes < maxWriteSize && q.segments[n].due <= now {
-		bytes += len(q.segments[n].b)
-		n++
+	taken := 0
+	for bytes := 0; taken < len(q.segments) && q.segments[taken].due <= now && bytes < maxWriteSize; {
+		n, size := q.segments[taken:].firstRun()
+		taken += n
+		bytes += size
 	}
-	if n == 0 && len(q.segments) > 0 {
-		return out, q.segments[0].due, true
-	}
-
-	out = append(out, q.segments[:n]...)
-	rest := copy(q.segments, q.segments[n:])
-	clear(q.segments[rest:])
-	q.segments = q.segments[:rest]
-	q.writing = n > 0
-	return out, 0, true
+	return q.segments.move(taken, out)
 }
 
 // written releases the segments that take returned.
@@ -441,21 +305,13 @@ func (q *queue) written(taken []segment) {
 	}
 
 	q.mu.Lock()
-	q.bytes -= bytes
+	q.count(-bytes)
 	q.writing = false
 	q.mu.Unlock()
 
 	for i := range taken {
 		taken[i].recycle()
 		taken[i] = segment{}
-	}
-}
-
-// recycle returns the segment's buffer to the pool, if it came from there and still has its original capacity.
-func (s *segment) recycle() {
-	if s.pooled != nil && cap(s.b) == segmentSize {
-		*s.pooled = s.b[:0]
-		segmentPool.Put(s.pooled)
 	}
 }
 
@@ -468,11 +324,18 @@ func (q *queue) close() {
 	}
 
 	q.closed = true
-	for i := range q.segments {
-		q.unsent = append(q.unsent, q.segments[i].requests...)
-		q.segments[i].recycle()
-	}
+	q.segments.drop(func(h header) bool {
+		if h.kind.expectsReply() {
+			q.unsent = append(q.unsent, requestRef{h.src, h.id})
+		}
+		return true
+	})
 	q.segments = nil
+	q.ahead = nil
+	if q.shared != nil {
+		q.shared.used.Add(-int64(q.bytes))
+		q.shared = nil
+	}
 	q.wakeWriter()
 }
 

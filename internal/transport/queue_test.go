@@ -112,10 +112,10 @@ func TestQueueAgainstModel(t *testing.T) {
 				now += int64(rapid.IntRange(0, 3).Draw(t, "pass"))
 			case 3:
 				var next int64
-				var ok bool
-				out, next, ok = q.take(now, out[:0])
-				if !ok {
-					t.Fatal("closed")
+				var err error
+				out, next, err = q.take(now, out[:0])
+				if err != nil {
+					t.Fatal(err)
 				}
 				taken := 0
 				for i := range out {
@@ -154,7 +154,7 @@ func TestQueueAgainstModel(t *testing.T) {
 		}
 		q.close()
 		q.close()
-		if _, _, ok := q.take(now+10, nil); ok || !q.isClosed() {
+		if _, _, err := q.take(now+10, nil); err == nil || !q.isClosed() {
 			t.Fatal("not closed")
 		}
 		if v, _ := q.put(&frame{kind: kindRaft}, nil, 0); v != putClosed {
@@ -290,9 +290,9 @@ func TestFlushLeavesRemainderToWriter(t *testing.T) {
 	space = 1 << 20
 	q.flush() // must not overtake the remainder
 	for range 2 {
-		out, _, ok := q.take(0, nil)
-		if !ok {
-			t.Fatal("closed")
+		out, _, err := q.take(0, nil)
+		if err != nil {
+			t.Fatal(err)
 		}
 		for i := range out {
 			got = append(got, out[i].b...)

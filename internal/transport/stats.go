@@ -19,12 +19,14 @@ const (
 	framesDropped     // Raft batches, one-way messages and relayed frames whose link was down or full
 	requestsRefused   // refused with Busy because a send queue, or the budget for large requests, was full
 	repliesDropped    // the request was no longer pending, or the connection had closed
+	framesAbandoned   // requests and replies that were dropped from a queue, because nobody awaited them
 	unroutable        // no path, too many hops, or a loop
 	otherIncarnation  // Raft frames for or from another incarnation
 	malformedFrames   // invalid frames, which close the connection, and undecodable payloads
 	hellosRefused     // includes handshakes that timed out
 	handshakesEvicted // closed to make space for newer ones
 	slowClosed        // connections closed because the peer did not read, or did not finish a large request
+	idleClosed        // idle connections of clients, closed to make space for new ones
 	acceptErrors      // the accept loop continued after each
 	dials             // attempts
 	dialsFailed
@@ -45,12 +47,14 @@ var counterNames = [numCounters]string{
 	framesDropped:       "raft_frames_dropped",
 	requestsRefused:     "requests_refused_busy",
 	repliesDropped:      "answers_dropped",
+	framesAbandoned:     "frames_abandoned",
 	unroutable:          "frames_unroutable",
 	otherIncarnation:    "raft_frames_other_incarnation",
 	malformedFrames:     "frames_malformed",
 	hellosRefused:       "hellos_refused",
 	handshakesEvicted:   "strangers_dropped",
 	slowClosed:          "connections_slow_closed",
+	idleClosed:          "connections_idle_closed",
 	acceptErrors:        "accept_errors",
 	dials:               "dials",
 	dialsFailed:         "dials_failed",

@@ -147,7 +147,7 @@ func TestTLSRefusals(t *testing.T) {
 		})
 	}
 	mustCall(t, w.newDialer(t, 1, loadTLS(t, dir, certs.Node(1))), 0, request(1, "x"))
-	eventually(t, "nobody else got in", func() bool { return w.nodes[0].numAccepted.Load() == 1 })
+	eventually(t, "nobody else got in", func() bool { return accepted(w.nodes[0]) == 1 })
 	if stat(w.nodes[0], tlsHandshakesFailed) == 0 || stat(w.nodes[0], hellosRefused) == 0 {
 		t.Error("refusals were not counted")
 	}
@@ -341,7 +341,7 @@ func TestGarbageAgainstTLS(t *testing.T) {
 		_ = s.Conn.(*net.TCPConn).CloseWrite()
 		s.expectClosed()
 	}
-	if w.nodes[0].numAccepted.Load() != 0 {
+	if accepted(w.nodes[0]) != 0 {
 		t.Error("garbage was let in")
 	}
 }

@@ -95,7 +95,7 @@ type Limits struct {
 	Pending          int           // requests in flight (65536); further ones get Busy
 	Proxied          int           // proxied requests in flight per client (4096); further ones get Busy
 	Handshakes       int           // handshakes in progress, including TLS (256); a further one evicts the oldest
-	Connections      int           // accepted connections past the handshake (4096); further ones are refused
+	Connections      int           // connections from clients (4096); a further one evicts an idle one, or is refused
 	HandshakeTimeout time.Duration // timeout of the handshake, including TLS (3 s)
 	Dial             time.Duration // timeout for connecting, including the handshake (3 s)
 	WriteTimeout     time.Duration // how long the peer may read nothing while a write waits (10 s); it is then disconnected
@@ -144,12 +144,13 @@ type Transport struct {
 	seeds       atomic.Pointer[[]string] // see SetSeeds; nil if there are none
 	inside      atomic.Bool              // some node has been reached at its own address, rather than through a seed
 
-	batch       replyBatch   // see BatchReplies
-	numAccepted atomic.Int32 // accepted connections past the handshake, for Limits.Connections
-	largeBytes  atomic.Int64 // of the large requests that clients are sending, or that are being served (large.go)
-	counters    counterValues
-	links       [message.MaxNodes]atomic.Pointer[link] // by node ID; nil until first used
-	routes      atomic.Pointer[routes]                 // reroute computes them from nodes, edges and down
+	batch      replyBatch   // see BatchReplies
+	admissions admissions   // accepted connections past the handshake
+	replies    replyBudget  // what waits in the queues of clients
+	largeBytes atomic.Int64 // of the large requests that clients are sending, or that are being served (large.go)
+	counters   counterValues
+	links      [message.MaxNodes]atomic.Pointer[link] // by node ID; nil until first used
+	routes     atomic.Pointer[routes]                 // reroute computes them from nodes, edges and down
 
 	mu      sync.Mutex              // guards what follows
 	inbound map[*conn]struct{}      // accepted message connections
@@ -191,6 +192,7 @@ func New(cfg Config) (*Transport, error) {
 		inbound: map[*conn]struct{}{},
 	}
 	t.epoch = t.epoch.Add(-1) // timestamp 0 is reserved for "never"
+	t.admissions.clients = map[*conn]struct{}{}
 	t.handshakes.Max = cfg.Limits.Handshakes
 	t.keys.Store(&cfg.Keys)
 	t.ctx, t.cancel = context.WithCancel(context.Background())

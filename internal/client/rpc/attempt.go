@@ -282,7 +282,11 @@ func (r *request) send(to message.NodeID, askAlive bool) *attempt {
 		r.abandon(oldest)
 	}
 	r.attempts.inFlight = append(r.attempts.inFlight, t)
-	t.id = cl.Config.Carrier.Ask(to, m, r.attempts.events, t.tag)
+	var sink transport.Sink = r.attempts.events
+	if r.intent.urgent {
+		sink = transport.Urgent(sink)
+	}
+	t.id = cl.Config.Carrier.Ask(to, m, sink, t.tag)
 	t.transit = cl.beginTransit(to, t.id, t.at)
 
 	// Package commit, which commits the participants in the background, waits until each commit has been sent once.

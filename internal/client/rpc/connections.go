@@ -128,6 +128,8 @@ type entrySink struct {
 	begin time.Time
 }
 
+func (e *entrySink) Urgent() bool { return transport.IsUrgent(e.Sink) }
+
 func (e *entrySink) Done(tag uint64, a *message.Message, err error) {
 	w := e.w
 	entryFailed := err != nil && !w.Heard(e.entry).After(e.begin)

@@ -25,6 +25,7 @@ type intent struct {
 	listing     *listing.Listing // nil unless the request belongs to a listing, which skips unavailable companies
 	confinement Confinement      // the node that the user has chosen for the request, if any
 	trace       func(Event)      // nil unless the Client is traced
+	urgent      bool             // see Urgently
 
 	// forwarded is set if a lease holder sends the request (Client.Forward). The holder handles a Leased reply itself.
 	forwarded bool
@@ -38,7 +39,14 @@ func (in *intent) read(ctx context.Context, cl *Client) {
 	in.listing = listing.From(ctx)
 	in.confinement = ConfinementOf(ctx)
 	in.trace = cl.Tracer()
+	in.urgent = ctx.Value(urgentKey{}) != nil
 }
+
+type urgentKey struct{}
+
+// Urgently returns a context whose short requests overtake those that wait for a slow link. It is for renewals, which would
+// otherwise wait for a large transfer until their lock has expired.
+func Urgently(ctx context.Context) context.Context { return context.WithValue(ctx, urgentKey{}, true) }
 
 // commandFence returns the fence of the caller's command if it applies to the request, and otherwise nil. It does not apply to
 // the directory, because a command depends only on the companies that store the heap. It does not apply to ABORT either, because

@@ -142,5 +142,5 @@ func (cl *Client) OnSlowLink() bool {
 // be waiting for a slow link. It is always false on a fast one.
 func (cl *Client) TrackQueue(to message.NodeID, id uint64, sentAt time.Time) (mayBeQueued func() bool) {
 	t := cl.beginTransit(to, id, sentAt)
-	return func() bool { return cl.Moving(to) && t.mayBeQueued(func() {}) }
+	return func() bool { return cl.OnSlowLink() && t.mayBeQueued(func() {}) }
 }

@@ -14,11 +14,11 @@ import (
 	"dmalloc/message"
 )
 
-// drawLink chooses a slow link for a client, with one of the given speeds in Mbit/s.
-func drawLink(dice *rand.Rand, megabits ...int) memnet.Link {
+// drawLink chooses a slow link for a client.
+func drawLink(dice *rand.Rand) memnet.Link {
 	const megabit = 125_000 // bytes a second
 	return memnet.Link{
-		Bandwidth: oneOf(dice, megabits...) * megabit,
+		Bandwidth: oneOf(dice, 1, 8, 20, 50) * megabit,
 		Burst:     oneOf(dice, 1500, 16<<10, 32<<10), // a packet, a TLS record, the buffer of a port forward
 		Delay:     oneOf[time.Duration](dice, 0, 2, 10) * time.Millisecond,
 	}
@@ -29,15 +29,14 @@ func drawLink(dice *rand.Rand, megabits ...int) memnet.Link {
 func (w world) clientOptions(c *testcluster.Cluster, dice *rand.Rand) client.Options {
 	o := c.Options()
 	if w.slowClients && dice.IntN(2) == 0 {
-		// The workloads share a client, and do not slow down. Their reads of large registers can fill 1 Mbit/s.
-		o.Dial = c.Network.NewHostBehind(drawLink(dice, 8, 20, 50)).Dial
+		o.Dial = c.Network.NewHostBehind(drawLink(dice)).Dial
 	}
 	return o
 }
 
 // slowClient has a client behind a slow link write a few seconds' worth of data, and read it back. It must not flood the link.
 func slowClient(r *run) {
-	link := drawLink(r.dice, 1, 8, 20, 50)
+	link := drawLink(r.dice)
 	host := r.Network.NewHostBehind(link)
 	o := r.Options()
 	o.Dial = host.Dial

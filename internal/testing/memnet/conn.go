@@ -166,14 +166,14 @@ func (c *conn) Write(p []byte) (n int, err error) {
 	}
 }
 
-// space returns how many bytes put may get now. If the stream waits for its turn on a Link, later is when that comes.
+// space returns how many bytes put may get now. If the queue of a Link is full, later is when it has space again.
 func (s *stream) space(now time.Time) (n int, later time.Time) {
 	l := s.lane()
 	if l == nil {
 		return window - s.size, time.Time{}
 	}
-	if turn := s.sent.Add(-linkQueue); turn.After(now) {
-		return 0, turn
+	if later := l.free.Add(-l.timeFor(linkQueue)); later.After(now) {
+		return 0, later
 	}
 	return min(window-s.size, l.Burst), time.Time{}
 }

@@ -147,7 +147,7 @@ func (h *Host) dial(ctx context.Context, address string) (*conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	peer := n.hosts[at.Addr()]
-	answered := time.Now().Add(2 * h.latency(peer)) // the handshake takes a round trip
+	answered := time.Now().Add(2*h.latency(peer) + h.backlog()) // the handshake takes a round trip
 	for {
 		switch {
 		case ctx.Err() != nil:
