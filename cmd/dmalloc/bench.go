@@ -44,7 +44,7 @@ type benchFlags struct {
 func benchCommand() *cobra.Command {
 	f := benchFlags{size: 16, transfer: 256 << 20}
 	cmd := &cobra.Command{
-		Use:   "bench [mix|failover|allocations|file|registers|leases|growth]",
+		Use:   "bench [mix|failover|allocations|file|registers|leases|growth|overload]",
 		Short: "run benchmarks against a cluster",
 		Long: `Run a benchmark. With --connect, bench measures a running cluster. Otherwise it starts one, as "dmalloc up" does.
 
@@ -58,6 +58,8 @@ func benchCommand() *cobra.Command {
                quorum-confirmed reads, and writes that revoke read leases
   growth       with --transfer bytes on five nodes: the data copied when a sixth node joins, and the effect on
                clients when nodes join, leave or are replaced after --replace-after
+  overload     ten times the best rate of any --clients level, in requests with a timeout of 5 s: the rate
+               that succeeds in time, and how soon after the last request the latency is normal again
 
 The separate program dmalloc-bench compares dmalloc with other systems, and measures how it scales.`,
 		Args: cobra.MaximumNArgs(1),
@@ -100,7 +102,7 @@ func (f *benchFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	f.sizeGiven = cmd.Flags().Changed("size")
 	if !slices.Contains(rig.Names(), workload) {
-		return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases or growth; "+
+		return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases, growth or overload; "+
 			"compare and scale are commands of dmalloc-bench", workload)
 	}
 

@@ -4,5 +4,7 @@
 //	clients ──▶ op drawn from the mix ──▶ Heap ──▶ latency into a recorder ──▶ Report
 //
 // The load is closed-loop: each client waits for a reply before its next request, so K clients keep K operations in flight.
+// Only [Overload] is open-loop: it starts requests at a fixed rate.
+//
 // Latencies are recorded exactly, not in histogram buckets. The package treats the heap as a black box.
 package bench

@@ -61,6 +61,7 @@ var measurements = map[string]func(*Session, context.Context) error{
 	"registers":   (*Session).registers,
 	"leases":      (*Session).leases,
 	"growth":      (*Session).growth,
+	"overload":    (*Session).overload,
 }
 
 // Names returns the benchmarks that Measure accepts.
@@ -252,10 +253,14 @@ func (s *Session) head() {
 	if s.JSON {
 		return
 	}
-	fmt.Fprintf(s.Out, "# %s/%s, %d cores, %s; %s per operation\n",
-		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), message.SizeText(s.Size))
+	s.describeMachine(message.SizeText(s.Size) + " per operation")
 	fmt.Fprintf(s.Out, "%-16s %-34s %8s %10s %8s %10s %10s %10s %10s %7s\n",
 		"system", "operation", "clients", "per second", "MB/s", "p50 us", "p90 us", "p99 us", "max us", "errors")
+}
+
+// describeMachine prints the line above a table, which ends with the main parameter of the benchmark.
+func (s *Session) describeMachine(parameter string) {
+	fmt.Fprintf(s.Out, "# %s/%s, %d cores, %s; %s\n", runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), parameter)
 }
 
 // row prints one result, as a line of the table or of JSON.
