@@ -30,6 +30,7 @@ func TestViews(t *testing.T) {
 	pinView(t, (*Message).AllocReply, AllocReply{Size: 2, Largest: 3, Tag: 4}, Message{Size: 2, Value: 3, Token: 4})
 	pinView(t, (*Message).AllocatedReply, AllocatedReply{Size: 2, Serial: 3, Tag: 4}, Message{Size: 2, Value: 3, Token: 4})
 	pinView(t, (*Message).ReserveRequest, ReserveRequest{Size: 4, Home: 3, Acks: 2, Spare: 5}, Message{Size: 4, Value: 3, Length: 2, Token: 5})
+	pinView(t, (*Message).BusyReply, BusyReply{Overloaded: true}, Message{Size: 1})
 	pinView(t, (*Message).CommitRequest, CommitRequest{Size: 4, HomeSize: 3, Acks: 2}, Message{Size: 4, Value: 3, Length: 2})
 	pinView(t, (*Message).CASRequest, CASRequest{Old: 2, New: 3}, Message{Size: 2, Value: 3})
 	pinView(t, (*Message).WordReply, WordReply{Old: 2, Changed: true}, Message{Value: 2, Size: 1})

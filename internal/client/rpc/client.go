@@ -89,6 +89,7 @@ type shared struct {
 	connections slowLinks // Config.Carrier, or nil if that knows nothing of slow links
 	latency     latencies
 	holds       holdWatch
+	throttles   [message.MaxCompany + 1]throttles
 	fetches     directoryFetches
 	background  *background
 	requests    *sync.Pool // of *request

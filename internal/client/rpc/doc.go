@@ -30,6 +30,7 @@
 //	attempt.go     the attempts in flight
 //	transit.go     whether an attempt or its reply may still be queued on a slow link
 //	findleader.go  the small request that finds the leader before a large one is sent
+//	throttle.go    its turn among the client's requests, while the company is overloaded
 //	outcome.go     what is known about the outcome, and above all whether the request may have been applied
 //	hold.go        whether it waits because of the injected fault `raft hold`
 //	retry.go       the rules: for each kind of reply or failure, whether, where and when the request is sent again

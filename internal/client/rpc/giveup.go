@@ -47,6 +47,9 @@ func (r *request) giveUp(ctx context.Context) error {
 		return message.Errorf(message.Timeout, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
 	case o.leased: // the code Leased promises that nothing was changed
 		return message.Errorf(message.Leased, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
+	case o.overloaded && len(silent) == 0:
+		return message.Errorf(message.Unavailable,
+			"company %s is overloaded; %s; send fewer requests at once, or allow a longer timeout", r.route.company, state)
 	case r.route.hasOnlyNode(): // only the lease holder could serve it
 		return r.explainHold(r.giveUpHolder(ctx, state), state)
 	}

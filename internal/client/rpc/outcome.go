@@ -26,6 +26,7 @@ type outcome struct {
 	lastRefusal    message.Code    // the code of the last refusal that led to a retry
 	declined       refusalReason   // the most informative refusal of the current round; endRound moves it to blocked
 	blocked        refusalReason   // the same for the last complete round; cleared when an owner is working on the request
+	overloaded     bool            // the leader has said so in the last round, or the time ran out in the throttle
 	leased         bool            // the last reply was Leased
 	blockingLeases []message.Lease // the leases that this reply listed
 }

@@ -149,7 +149,15 @@ func (r *request) handleReply(ctx context.Context, t *attempt, reply *message.Me
 			r.route.learnLeader(t.to, reply.Term)
 		}
 
+	case thenSlowDown: // askOwners ends the round when it sees outcome.overloaded
+		r.noteRetry(reply)
+		r.outcome.overloaded = true
+		if throttle := r.throttle(); throttle != nil {
+			throttle.noteOverload(r.turn != nil)
+		}
+
 	case thenResolveRead:
+		r.endTurn(reply)                                                                    // the repeated read needs a turn of its own
 		r.outcome.noteRefusal(message.Timeout, "a transaction is committing the same data") // a normal wait, not a failure
 		return r.resolveRead(ctx, reply), message.NoNode
 	}

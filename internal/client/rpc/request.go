@@ -29,6 +29,7 @@ type request struct {
 	route    route      // where the next attempt goes (route.go)
 	attempts attemptSet // the attempts in flight (attempt.go)
 	outcome  outcome    // what is known about the outcome (outcome.go)
+	turn     *turn      // its place in a throttle (throttle.go) during a round; nil unless the company is overloaded
 
 	timed     bool               // it must be applied at most once, so every attempt states the request's age
 	planned   *message.Directory // the directory that request.fence last checked it against; nil if a restore cannot affect it
@@ -136,7 +137,7 @@ func (r *request) run(ctx context.Context) result {
 			return result{err: err}
 		}
 
-		if end, over := r.askOwners(ctx); over {
+		if end, over := r.runRound(ctx); over {
 			return end
 		}
 		r.outcome.endRound()
@@ -171,8 +172,19 @@ func (r *request) runConfined(ctx context.Context) (end result, over bool) {
 	return result{m: reply, err: err, mayBeApplied: earlierInDoubt || sent}, true
 }
 
-// askOwners runs one round, and reports whether the request has ended. A Leased reply ends the round early: it comes from the
-// leader, so the others need not be asked.
+// runRound waits for the request's turn and runs one round. It reports whether the request has ended.
+func (r *request) runRound(ctx context.Context) (end result, over bool) {
+	end, over = r.awaitTurn(ctx)
+	if !over {
+		r.outcome.overloaded = false
+		end, over = r.askOwners(ctx)
+	}
+	r.endTurn(end.m)
+	return end, over
+}
+
+// askOwners is a round, and reports whether the request has ended. A reply that says Leased or overloaded ends the round early: it
+// comes from the leader, so the others need not be asked.
 func (r *request) askOwners(ctx context.Context) (end result, over bool) {
 	leader, known := r.route.cachedLeader()
 	if known { // the common case, which avoids building the list of candidates
@@ -182,6 +194,9 @@ func (r *request) askOwners(ctx context.Context) (end result, over bool) {
 	}
 
 	for _, to := range r.route.candidates(r.client.Directory()) {
+		if r.outcome.overloaded {
+			break
+		}
 		alreadyAsked := known && to == leader
 		if !alreadyAsked {
 			if end, over := r.try(ctx, to); over {

@@ -18,7 +18,8 @@ import (
 //	afterReply
 //	  NotLeader, names the leader     that node        at once, up to maxRedirects times           no
 //	  NotLeader otherwise             the next owner   at once                                     no
-//	  Busy, Unavailable               the next owner   at once                                     no
+//	  Busy, because of an overload    the leader       after the backoff, when the throttle allows no
+//	  Busy otherwise, Unavailable     the next owner   at once                                     no
 //	  Unsupported by this node        the next owner   at once                                     no
 //	  Fenced, for the node's lease    the next owner   at once                                     no
 //	  Stale, not from the log         the next owner   after reading the directory                 no
@@ -67,6 +68,7 @@ const (
 	thenAskNextOwner                     // continue the round
 	thenRefreshDirectory                 // read the directory, and continue the round
 	thenAwaitLeases                      // end the round: the leader is recalling the leases that are in the way
+	thenSlowDown                         // end the round: the leader is overloaded
 	thenResolveRead                      // ask for the outcome of the transactions that block a read
 )
 
@@ -83,7 +85,13 @@ func (r *request) afterReply(reply *message.Message) nextStep {
 		}
 		return thenAskNextOwner
 
-	case message.Busy, message.Unavailable:
+	case message.Busy:
+		if reply.BusyReply().Overloaded {
+			return thenSlowDown
+		}
+		return thenAskNextOwner
+
+	case message.Unavailable:
 		return thenAskNextOwner
 
 	case message.Unsupported:
@@ -343,9 +351,12 @@ func (r *request) afterHolderAttempt(l HeldLease, maybeAbsorbed bool) holderStep
 }
 
 // refreshesAfter reports whether the request reads the directory after a failed round, because the owners may have changed. It
-// does so after the fourth round (they count from 0) and then after every eighth, unless the leader is known and only waits for
-// leases.
-func (r *request) refreshesAfter(round int) bool { return round%8 == 3 && !r.outcome.leased }
+// does so after the fourth round (they count from 0) and then after every eighth, unless the leader is known, and only waits
+// for leases or is overloaded.
+func (r *request) refreshesAfter(round int) bool {
+	leaderIsKnown := r.outcome.leased || r.outcome.overloaded
+	return round%8 == 3 && !leaderIsKnown
+}
 
 // roundBackoff is the wait after a failed round, before jitter is added.
 var roundBackoff = backoff.Exponential{First: 5 * time.Millisecond, Max: 50 * time.Millisecond}
