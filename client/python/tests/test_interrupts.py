@@ -80,9 +80,17 @@ def test_requests(direct, name, kind):
             assert pool.submit(table.get, "other").result(PATIENCE) == 1
 
 
+def test_taking_a_turn(direct, kind):
+    block, data = direct.malloc(100_000), bytes(100_000)
+    link = dmalloc._link.link_to(direct._transport.pool.preferred.host)
+    for _ in interrupted(kind, lambda: block.write(data) or block.read(), "_transport", "_http", "_link", "_sockets"):
+        assert not link.outbound.turns and not link.inbound.turns
+
+
 def test_connecting(cluster, kind):
     address = cluster.addresses[0].replace("127.0.0.1", "localhost")
-    assert list(interrupted(kind, lambda: dmalloc.connect(address).close(), "heap", "_pool", "_http", "_fork"))
+    modules = "heap", "_pool", "_http", "_sockets", "_link", "_fork"
+    assert list(interrupted(kind, lambda: dmalloc.connect(address).close(), *modules))
 
 
 def test_holding_a_lock(direct, name, kind, monkeypatch):

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from dmalloc import _http
+from dmalloc import _http, _sockets
 from dmalloc._config import Endpoint
 from harness import PATIENCE
 
@@ -75,14 +75,14 @@ class SlowSocket(socket.socket):
 
 @pytest.fixture
 def link(clock, monkeypatch):
-    link, connect = Link(clock), _http._connect
+    link, connect = Link(clock), _sockets.connect
 
     def connect_slowly(endpoint, timeout):
         sock = SlowSocket(link, connect(endpoint, timeout))
         sock.settimeout(timeout)
         return sock
 
-    monkeypatch.setattr(_http, "_connect", connect_slowly)
+    monkeypatch.setattr(_sockets, "connect", connect_slowly)
     return link
 
 

@@ -125,10 +125,12 @@ class Batch:
         table = b"" if self.table is None else b'"table":%b,' % _wire.dumps(self.table)
         elements = b",".join(self._elements[index].json for index in part)
         body = b'{%b"%bs":[%b]}' % (table, self.operation.encode(), elements)
-        repeat = Repeat.SAFE if self.operation in ("read", "get") else Repeat.KEYED
+        path, reads = "/v1/batch/" + self.operation, self.operation in ("read", "get")
+        repeat = Repeat.SAFE if reads else Repeat.KEYED
+        like = f"{path} of {self.table}" if reads else ""
         failure = None
         try:
-            self.transport.request("POST", "/v1/batch/" + self.operation, body, repeat=repeat, check=check)
+            self.transport.request("POST", path, body, repeat=repeat, like=like, check=check)
         except errors.Error as error:
             pass_interrupt(error)
             if not settled and isinstance(error, errors.TooLarge):

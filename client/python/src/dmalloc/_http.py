@@ -6,77 +6,38 @@ buffered reader also has a mutex, which can remain locked in the child of a fork
 
 from __future__ import annotations
 
+import functools
 import math
 import re
 import select
 import socket
 import ssl
-import sys
 import time
 from collections.abc import Callable, Mapping
 
-from . import _fork
+from . import _fork, _sockets
 from ._config import Endpoint
-from ._interrupts import is_interrupt, pass_interrupt, suppress
+from ._interrupts import pass_interrupt, suppress
+from ._link import SMALL, Turn, Window, link_to, poll_interval
 
 _MAX_HEAD = 64 << 10
 _RECEIVE = 64 << 10
-# On a slow link, a send must end within the silence limit, and so must the departure of what it has left in the kernel.
-_SEND = 128 << 10
+_EARLY_WAIT = 0.02  # seconds; a nearby node responds within them, so its client wakes up only once
 _STATUS = re.compile(r"HTTP/1\.([01]) ([1-5][0-9][0-9])(?: .*)?")
 _LENGTH = re.compile("[0-9]{1,18}")
 _CHUNK = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;.*)?")
-# TCP_USER_TIMEOUT in milliseconds, and TCP_RXT_CONNDROPTIME and TCP_MAXRT in seconds. Python lacks some of the names.
-_RETRANSMISSION_LIMIT = {"linux": (18, 8000), "darwin": (0x80, 8), "win32": (5, 8)}
 
 
 class ProtocolError(ConnectionError):
     """The peer sent something that is not a valid response."""
 
 
-def _detect_dead_peer(sock: socket.socket) -> None:
-    """Make the socket fail when the node's machine has not answered for 8 s, however long the request may wait."""
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    keepalive = {"TCP_KEEPIDLE": 4, "TCP_KEEPALIVE": 4, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 4}
-    options = [(getattr(socket, name), value) for name, value in keepalive.items() if hasattr(socket, name)]
-    if sys.platform in _RETRANSMISSION_LIMIT:  # keepalive does not run while data is unacknowledged
-        options.append(_RETRANSMISSION_LIMIT[sys.platform])
-    for option, value in options:
-        with suppress(OSError):  # without an option, the request's timeout still applies
-            sock.setsockopt(socket.IPPROTO_TCP, option, value)
-
-
-def _limit_unsent(sock: socket.socket) -> None:
-    """Keep the kernel from queuing megabytes. The time until they have left would look like the node's silence."""
-    if hasattr(socket, "TCP_NOTSENT_LOWAT"):
-        with suppress(OSError):  # then a request on a slow link may be sent more than once
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _SEND)
-
-
-def _connect(endpoint: Endpoint, timeout: float) -> socket.socket:
-    """Like socket.create_connection, which would take an interrupt for the failure of an address."""
-    addresses = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
-    while True:
-        family, kind, protocol, _, address = addresses.pop(0)
-        sock = None
-        try:
-            sock = socket.socket(family, kind, protocol)
-            sock.settimeout(timeout)
-            sock.connect(address)
-            return sock
-        except BaseException as error:
-            if sock is not None:
-                sock.close()
-            if not addresses or not isinstance(error, OSError) or is_interrupt(error):
-                raise
-
-
 class Connection:
     """A connection that one thread uses at a time. Any thread may call `interrupt`."""
 
-    def __init__(self, sock: socket.socket, endpoint: Endpoint) -> None:
+    def __init__(self, sock: socket.socket, endpoint: Endpoint, path: _sockets.Path = _sockets.Path()) -> None:
         self.endpoint = endpoint
-        self.silence = 5.0  # how long one socket operation may block
+        self.silence = 5.0  # how long no bytes may move
         self.deadline = math.inf
         self._socket = sock
         self._host = str(endpoint)
@@ -87,22 +48,27 @@ class Connection:
         self._chunked = False
         self._trailers = False
         self._keep_alive = False
+
+        link = link_to(endpoint.host)
+        link.note_round_trip(path.round_trip)
+        self._outbound = Window(link.outbound, path.segment_size)
+        self._inbound = Window(link.inbound, path.segment_size)
+        self._in_flight = 0  # bytes of a transfer that were sent, and are not known to have arrived
         _fork.register(self)
 
     @classmethod
     def open(cls, endpoint: Endpoint, tls: ssl.SSLContext | None, timeout: float) -> Connection:
-        sock = _connect(endpoint, timeout)
+        sock = _sockets.connect(endpoint, timeout)
         try:
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            _detect_dead_peer(sock)
-            _limit_unsent(sock)
+            _sockets.configure(sock)
+            path = _sockets.path_of(sock)
             if endpoint.secure:
                 assert tls is not None
                 sock = tls.wrap_socket(sock, server_hostname=endpoint.host)
         except BaseException:
             sock.close()
             raise
-        connection = cls(sock, endpoint)
+        connection = cls(sock, endpoint, path)
         if hasattr(select, "poll"):
             connection._poll = select.poll()
             connection._poll.register(sock, select.POLLIN)
@@ -111,6 +77,11 @@ class Connection:
     def close(self) -> None:
         self._keep_alive = False
         self._socket.close()
+
+    def abandon(self) -> None:
+        """Close the connection, and drop what the kernels at both ends have queued for it."""
+        _sockets.discard_on_close(self._socket)
+        self.close()
 
     def _after_fork(self) -> None:
         self.close()  # this sends nothing, so the parent's connection continues
@@ -143,10 +114,12 @@ class Connection:
         headers: Mapping[str, str],
         body: bytes | memoryview,
         keep_waiting: Callable[[], bool] | None = None,
+        turn: Turn | None = None,
     ) -> tuple[int, dict[str, str]]:
         """Send a request, and return the response's status and its headers, with names in lower case.
 
-        keep_waiting is asked after each period of silence before the response.
+        keep_waiting is asked after each period of silence before the response. turn is that of the body, or that of
+        the response if the body is small.
         """
         lines = [f"{method} {target} HTTP/1.1\r\nHost: {self._host}", *map(": ".join, headers.items())]
         if method not in ("GET", "HEAD"):
@@ -155,11 +128,13 @@ class Connection:
 
         self._keep_alive = complete = False
         try:
-            if len(body) <= _RECEIVE:
+            if len(body) <= SMALL:
+                self._inbound.begin(turn)
                 self._send(head + body)
             else:
-                self._send(head)
-                self._send(body)
+                self._inbound.begin(None)
+                self._outbound.begin(turn)
+                self._transfer(head, body)
             complete = True
         except (ConnectionError, ssl.SSLError) as error:  # a node that refuses a request does not read its body
             pass_interrupt(error)
@@ -179,7 +154,48 @@ class Connection:
         view = memoryview(data)
         while view:
             self._arm()
-            view = view[self._socket.send(view[:_SEND]) :]
+            view = view[self._socket.send(view) :]
+
+    def _transfer(self, head: bytes, body: bytes | memoryview) -> None:
+        """Send a request within the window, and wait until it has arrived. Only then does the node's silence count."""
+        self._in_flight = 0
+        for part in [head + body] if len(body) <= _RECEIVE else [head, body]:
+            view = memoryview(part)
+            while view:
+                self._await_delivery(self._has_room, functools.partial(_sockets.pause, self._socket))
+                self._arm()
+                room = max(self._outbound.size() - self._in_flight, SMALL)
+                count = self._socket.send(view[: min(room, _sockets.MAX_UNSENT)])
+                self._in_flight += count
+                view = view[count:]
+
+        self._await_delivery(lambda: not self._in_flight or bool(self._buffer), self._receive_early)
+        self._outbound.end()
+
+    def _has_room(self) -> bool:
+        return self._in_flight + SMALL <= self._outbound.size()
+
+    def _await_delivery(self, enough: Callable[[], bool], pause: Callable[[float], None]) -> None:
+        """Wait until the peer has acknowledged enough. Each acknowledgment is a sign of life."""
+        began = moved = time.monotonic()
+        while True:
+            now = time.monotonic()
+            arrived = self._in_flight - _sockets.unacknowledged(self._socket)
+            if arrived > 0:  # with TLS, the kernel has a few more bytes than were counted here
+                self._in_flight -= arrived
+                self._outbound.delivered(arrived)
+                moved = now
+            if enough():
+                return
+            if now >= min(moved + self.silence, self.deadline):
+                raise TimeoutError("timed out")
+            pause(poll_interval(now - began))
+
+    def _receive_early(self, seconds: float) -> None:
+        """Wait briefly for the response, which often carries the last acknowledgment."""
+        self._set_timeout(max(seconds, _EARLY_WAIT))
+        with suppress(TimeoutError):
+            self._receive()
 
     def _read_head(self, method: str) -> tuple[int, dict[str, str]]:
         status = 100
@@ -227,6 +243,7 @@ class Connection:
             self._fill(may_end=self._left is None)
         data = bytes(self._buffer[: self._left])
         del self._buffer[: len(data)]
+        self._received(len(data))
         if self._left is not None:
             self._left -= len(data)
         return data
@@ -236,6 +253,7 @@ class Connection:
             body = bytes(self._buffer)
             self._buffer.clear()
             self._left = 0
+            self._received(len(body))
             return body
         return b"".join(iter(self.read_some, b""))
 
@@ -246,6 +264,7 @@ class Connection:
                 self._arm()
                 count = self._socket.recv_into(view[: self._left])
                 self._left -= count
+                self._received(count)
             else:
                 data = self.read_some()
                 count = len(data)
@@ -258,6 +277,12 @@ class Connection:
         if view or self.read_some():
             raise ProtocolError("the response does not have the requested length")
 
+    def _received(self, count: int) -> None:
+        """Adjust the window to the arrival of a part of a body."""
+        self._inbound.delivered(count)
+        if self._inbound.is_transfer:
+            _sockets.limit_incoming(self._socket, self._inbound.size())
+
     def _until(self, separator: bytes) -> bytes:
         while (end := self._buffer.find(separator)) < 0:
             if len(self._buffer) > _MAX_HEAD:
@@ -269,6 +294,9 @@ class Connection:
 
     def _fill(self, may_end: bool = False) -> None:
         self._arm()
+        self._receive(may_end)
+
+    def _receive(self, may_end: bool = False) -> None:
         data = self._socket.recv(_RECEIVE)
         if not data and not may_end:
             raise ConnectionError("the connection was closed before the response was complete")

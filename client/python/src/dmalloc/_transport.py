@@ -22,6 +22,7 @@ from ._config import Endpoint
 from ._discovery import OTHER_CLUSTER
 from ._http import Connection, ProtocolError
 from ._interrupts import Flag, pass_interrupt, suppress
+from ._link import SMALL, Crowded, Size, Turn, link_to, response_size
 from ._pool import Pool
 
 _T = TypeVar("_T")
@@ -182,7 +183,7 @@ class Transport:
         parameters: dict[str, object] = {"limit": 1000, **(query or {})}
         fenced = self.fenced()
         while True:
-            page = fenced.json("GET", path, query=parameters)
+            page = fenced.json("GET", path, query=parameters, like=f"page of {path}")
             yield from page[field]
             if not page.get("next"):
                 return
@@ -205,6 +206,7 @@ class Transport:
         long: bool = False,
         stream: bool = False,
         into: memoryview | None = None,
+        like: str = "",
         cancel: Flag | None = None,
         check: Callable[[Response], None] | None = None,
         outage: Callable[[errors.Error], None] | None = None,
@@ -222,6 +224,7 @@ class Transport:
                 answers health checks.
         stream: returns after the headers, with the open connection.
         into:   receives the body of a successful response.
+        like:   names the requests whose responses predict the size of this one's. A large one waits for its turn.
         cancel: ends the request, like closing the pool.
         check:  inspects a successful response. An error that it raises counts as the node's answer to the attempt.
         outage: is told of each failed attempt that suggests more than one unreachable node, before any retry.
@@ -242,30 +245,39 @@ class Transport:
         attempts, in_doubt = 0, False
         while True:
             self.learn_nodes(node, min(1.0, limit / 4), cancel)
-            started = time.monotonic()
-            limit = max(min(limit, deadline - started), 0.01)
-            silence = max(limit, deadline - started) if repeat is Repeat.NEVER else limit  # it has only one chance
-            timeout = None if slow or stream else _node_timeout(silence)
-            target = _wire.target(path, {"timeout": timeout, **(query or {})})
-            connection = None
+            connection, turn = None, _turn(node, body, into, like)
             try:
                 _check_cancel(cancel, what)
+                if turn is not None and turn.size.bytes > SMALL:
+                    waited = self._await_turn(turn, math.inf if slow else deadline, limit / 2, what, cancel)
+                    deadline += waited if slow else 0
+
+                started = time.monotonic()
+                limit = max(min(limit, deadline - started), 0.01)
+                silence = max(limit, deadline - started) if repeat is Repeat.NEVER else limit  # it has only one chance
+                timeout = None if slow or stream else _node_timeout(silence)
+                target = _wire.target(path, {"timeout": timeout, **(query or {})})
                 connection = self.pool.take(node, limit, fresh=repeat is Repeat.NEVER)
                 connection.silence, connection.deadline = silence + wait, max(deadline, started + limit + wait)
                 if slow or long:
                     connection.deadline = math.inf
                 alive = functools.partial(self.with_timeout(limit)._is_alive, node, cancel) if long else None
                 fields |= key.headers() if key else {}
-                response = self._exchange(connection, method, target, fields, body, stream, into, cancel, alive)
+                response = self._exchange(connection, method, target, fields, body, stream, into, cancel, alive, turn)
                 if generation is not None and _GENERATION.lower() in response.headers:
                     generation[_GENERATION] = response.headers[_GENERATION.lower()]
                     fields |= generation
                 if check is not None:
                     check(response)
                 return response
+            except Crowded:
+                raise _crowded(what, node, time.monotonic() - begin, in_doubt) from None
             except (OSError, errors.Error) as cause:
                 pass_interrupt(cause)
                 error = cause if isinstance(cause, errors.Error) else _network_error(cause)
+            finally:
+                if turn is not None:
+                    turn.leave()
             _check_cancel(cancel, what)
             sent = connection is not None and error.status != OTHER_CLUSTER
             if sent and repeat is not Repeat.SAFE and error.code in MAYBE_APPLIED:
@@ -305,6 +317,18 @@ class Transport:
                 limit *= 2
         unreached = [] if only else [other for other in self.pool.unreached if other not in failures]
         raise _exhausted(what, failures, unreached, time.monotonic() - begin, in_doubt) from error
+
+    def _await_turn(self, turn: Turn, deadline: float, patience: float, what: str, cancel: Flag | None) -> float:
+        """Wait until the link has room for a transfer, and return how long that took."""
+
+        def sleep(seconds: float) -> None:
+            self.pool.sleep(seconds, cancel)
+            self.pool.check_open()
+            _check_cancel(cancel, what)
+
+        began = time.monotonic()
+        turn.wait(deadline, patience, sleep)
+        return time.monotonic() - began
 
     def _find_alive(
         self, suspect: Endpoint, tried: Container[Endpoint], wait: float, cancel: Flag | None
@@ -367,14 +391,17 @@ class Transport:
         into: memoryview | None,
         cancel: Flag | None,
         keep_waiting: Callable[[], bool] | None,
+        turn: Turn | None = None,
     ) -> Response:
         try:
             if cancel is not None:
                 cancel.callbacks.add(connection.interrupt)
                 _check_cancel(cancel, method)
-            response = Response(*connection.exchange(method, target, headers, body, keep_waiting))
+            response = Response(*connection.exchange(method, target, headers, body, keep_waiting, turn))
             if response.status >= 300 or not stream and into is None:
                 response.body = connection.read_all()
+                if turn is not None:
+                    turn.size.note(len(response.body))
             elif into is not None:
                 connection.read_into(into)
             elif response.headers.get("content-type", "").startswith("text/event-stream"):
@@ -382,9 +409,11 @@ class Transport:
             else:
                 raise ProtocolError("the response is not an event stream")
         except BaseException:
-            connection.close()  # this also tells the node that nobody is waiting
+            connection.abandon()  # this also tells the node that nobody is waiting
             raise
         finally:
+            if turn is not None:  # the caller repeats this, so one interrupt cannot leave the turn in its line
+                turn.leave()
             if cancel is not None:
                 cancel.callbacks.discard(connection.interrupt)
         if response.connection is None:
@@ -400,6 +429,17 @@ class Transport:
 def _node_timeout(silence: float) -> str:
     """Return the ?timeout= of an attempt. The node gives up first, so that its explanation arrives."""
     return _wire.duration(min(0.8 * silence, _MAX_ATTEMPT), "timeout")
+
+
+def _turn(node: Endpoint, body: bytes | memoryview, into: memoryview | None, like: str) -> Turn | None:
+    """Return the turn of a request that may be a transfer."""
+    if len(body) > SMALL:
+        return Turn(link_to(node.host).outbound, Size(len(body)))
+    if into is not None and len(into) > SMALL:
+        return Turn(link_to(node.host).inbound, Size(len(into)))
+    if like:
+        return Turn(link_to(node.host).inbound, response_size(like))
+    return None
 
 
 def _check_cancel(cancel: Flag | None, what: str) -> None:
@@ -450,6 +490,15 @@ def _unknown(what: str, reason: str) -> errors.Error:
     return errors.OutcomeUnknown(
         f"the outcome of {what} is unknown ({reason}); the change may have been applied, or may still be; "
         "read the data before you repeat the call"
+    )
+
+
+def _crowded(what: str, node: Endpoint, elapsed: float, in_doubt: bool) -> errors.Error:
+    reason = f"the link to {node} was busy with this program's other transfers"
+    if in_doubt:
+        return _unknown(what, reason)
+    return errors.Timeout(
+        f"{what} failed after {elapsed:.1f} s: {reason}; nothing was changed; transfer less at once, or raise timeout"
     )
 
 

@@ -111,7 +111,7 @@ class Table(MutableMapping[Any, Any]):
 
     def row(self, key: Any) -> Row:
         """Return a value with its version and remaining time to live, or raise MissingKey."""
-        response = self._send("GET", key)
+        response = self._send("GET", key, like=self._path)
         raw = response.headers.get("content-type") == "application/octet-stream"
         value = response.body if raw else self._schema.from_json(response.json())
         version = int(response.headers["etag"].removeprefix("W/").strip('"'))
