@@ -1,6 +1,7 @@
 // How the copies of a page hear of the cluster, and the cluster of them. One tab does it for all, the one that has the lock; the
 // others read what it keeps. If two did it at once, that would cost a connection and nothing else: edits have ids.
 
+import { Budget } from "./budget.js";
 import { addSender, answered, blank, gone, heard, maySend, refusal, refuse, take, unsaved } from "./copy.js";
 import { crc, hash } from "./document.js";
 import { EventParser } from "./events.js";
@@ -49,6 +50,7 @@ export class Link {
   #left = new Map();
   /** @type {Set<string>} the documents whose edits are on their way */
   #sending = new Set();
+  #budget = new Budget();
   /** Whether this tab has the stream, and whether that runs. */
   #leads = false;
   #connected = false;
@@ -245,7 +247,8 @@ export class Link {
     const barred = Object.create(null);
     for (;;) {
       try {
-        const { body } = await this.ask("POST", "v1/watch", { documents: documents.filter(([name]) => !barred[space(name)]) }, signal);
+        const request = encode({ documents: documents.filter(([name]) => !barred[space(name)]) });
+        const { body } = await this.ask("POST", "v1/watch", request, signal);
         this.barred = barred;
         if (Object.keys(barred).length) {
           const turn = this.#turn;
@@ -456,7 +459,7 @@ export class Link {
       const { id, rev, changes } = sent;
       const visit = this.#visit.signal;
       try {
-        const response = await this.ask("PATCH", documentPath(name), { rev, changes, changes_id: id });
+        const response = await this.patch(name, { rev, changes, changes_id: id }, visit);
         const answer = parseExactly(await response.text());
         if (!unsaved(await this.update(name, (copy) => answered(copy, id, answer, Date.now()))).length) {
           break;
@@ -483,19 +486,29 @@ export class Link {
   }
 
   /**
+   * Sends one edit. Its time limit begins when the link has room for it.
+   * @param {string} name
+   * @param {object} edit
+   * @param {AbortSignal} visit
+   */
+  patch(name, edit, visit) {
+    const body = encode(edit);
+    const limit = patience + Math.ceil(body.length / slowestLink); // a page cannot see how much of a body has been sent
+    const send = () => this.ask("PATCH", documentPath(name), body, AbortSignal.any([visit, AbortSignal.timeout(limit)]));
+    return this.#budget.spend(body.length, send);
+  }
+
+  /**
    * @param {string} method
    * @param {string} path
-   * @param {object} [body]
-   * @param {AbortSignal} [signal]
+   * @param {ReturnType<typeof encode> | undefined} body
+   * @param {AbortSignal} signal
    */
   async ask(method, path, body, signal) {
-    const bytes = body && new TextEncoder().encode(stringifyExactly(body));
-    // A page cannot see how much of a body has been sent.
-    signal ??= AbortSignal.any([this.#visit.signal, AbortSignal.timeout(patience + Math.ceil((bytes?.length ?? 0) / slowestLink))]);
     const answer = await fetch(`${this.nodes[0]}/${path}`, {
       method,
       headers: { ...(this.token && { Authorization: `Bearer ${this.token}` }), ...(body && { "Content-Type": "application/json" }) },
-      body: bytes,
+      body,
       signal,
       cache: "no-store",
     });
@@ -509,6 +522,11 @@ export class Link {
 /** @param {string} name */
 export function space(name) {
   return name.split("/")[0];
+}
+
+/** @param {object} body */
+function encode(body) {
+  return new TextEncoder().encode(stringifyExactly(body));
 }
 
 /** @param {string} name */

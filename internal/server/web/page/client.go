@@ -10,7 +10,7 @@ import (
 )
 
 // clientModules are the modules of /client.js, in dependency order.
-var clientModules = []string{"document", "numbers", "values", "arguments", "copy", "keeper", "events", "link", "client"}
+var clientModules = []string{"document", "numbers", "values", "arguments", "copy", "keeper", "events", "budget", "link", "client"}
 
 // clientFiles returns the browser library and its example, by path.
 func clientFiles() map[string]*pageFile {
