@@ -56,7 +56,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 	OutOfMemory: {
 		means: "There is not enough free space in any one company (shard), or in all companies combined. This code is also used when a fixed limit, such as the number of tables, is reached.",
 		done:  "No. Nothing was allocated. An import that stops halfway keeps the rows that it has written, and its message says so.",
-		do:    "Free some memory, request less, or add a node. The message reports the largest free range. `companies` shows each company's usage, and the JSON field `room` is its largest free range. Capacity is counted in whole pages, so a single small allocation occupies a full page.",
+		do:    "Free some memory, request less, or add a node. If the message names a node's disk, machine or cgroup, enlarge that instead. The message reports the largest free range. `companies` shows each company's usage, and the JSON field `room` is its largest free range. Capacity is counted in whole pages, so a single small allocation occupies a full page.",
 		exit:  failedExit,
 	},
 	OutOfBounds: {

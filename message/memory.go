@@ -102,7 +102,7 @@ func (u MemoryUse) CacheBudget() uint64 {
 	return min(u.CacheLimit, u.Limit-min(u.Limit, need))
 }
 
-// Memory returns the number of bytes that a node contributes to the heap.
+// Memory returns a node's --memory: the number of bytes that it contributes to the heap, if its Machine can hold them.
 func (d *Directory) Memory(id NodeID) uint64 {
 	if n := d.Node(id); n != nil {
 		return cmp.Or(n.Memory, d.Settings.Memory)
@@ -117,7 +117,7 @@ func DiskFullText(id NodeID) string {
 
 const diskFull = " is nearly full, so its companies refuse new data; nothing was changed; free some space on that disk, or delete data"
 
-// IsDiskFull reports whether err ends with a DiskFullText, which code that rewords an OutOfMemory must keep.
+// IsDiskFull reports whether err ends with a DiskFullText.
 func IsDiskFull(err error) bool {
 	return CodeOf(err) == OutOfMemory && strings.HasSuffix(err.Error(), diskFull)
 }

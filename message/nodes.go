@@ -48,6 +48,8 @@ type Node struct {
 	Gone        bool   `json:"gone,omitempty"`    // permanently removed; its ID is never reused
 	// DiskFull means that the node is short of disk space, so that its companies refuse new data.
 	DiskFull bool `json:"disk_full,omitempty"`
+	// Machine is the real memory that the node has last reported, or nil if it has reported none.
+	Machine *Machine `json:"machine,omitempty"`
 	// Lost means that a recovery of the registers excluded the node, and that it has not started since.
 	Lost bool `json:"lost,omitempty"`
 	// Key is a random number that a joining node chose before it sent ADMIT, so that a retry gets the same ID.

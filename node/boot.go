@@ -21,6 +21,7 @@ const startAttemptTimeout = 5 * time.Second
 func (n *Node) announceStart() {
 	me := n.self()
 	me.Signs = n.receipts.Key().Public() // the key with which others verify this node's signatures
+	me.Machine = n.resources.Machine()
 	if err := n.checkRecord(); err != nil {
 		n.fail(err)
 		return

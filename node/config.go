@@ -76,6 +76,8 @@ type Config struct {
 	MaxSpill int
 	// DiskSpace returns the free and the total bytes of the disk that holds Dir. nil means those of the file system.
 	DiskSpace func() (free, total uint64)
+	// Machine measures the real memory that the node shares with others, which limits how much of Memory it uses. With nil, it uses all.
+	Machine func() *message.Machine
 	// AwaitDisk, if not nil, is called before new Raft entries are synced, a Raft snapshot is written or the disk is probed.
 	// Tests sleep in it. An injected slow disk sleeps under locks, which would stop virtual time.
 	AwaitDisk func()

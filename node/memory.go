@@ -3,7 +3,9 @@ package node
 import (
 	"cmp"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company/pagestore"
+	"dmalloc/internal/server/cluster/resources"
 	"dmalloc/internal/server/company/spill"
 	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/internal/sys/platform"
@@ -99,8 +101,20 @@ func (n *Node) memoryUse() message.MemoryUse {
 // memoryLimits returns this node's memory limits for the replicated heap (not the Go heap) and for the cache.
 func (n *Node) memoryLimits() (heap, cache uint64) {
 	heap = cmp.Or(n.cfg.Memory, n.directory.Load().Memory(n.cfg.ID))
+	if a := n.allowance(); a.Shortage != nil {
+		heap = a.Bytes
+	}
 	cache = cmp.Or(n.cfg.Settings.Cache, message.DefaultCache)
 	return heap, cache
+}
+
+// allowance returns how much of its --memory this node's machine can hold. It is zero until the directory lists the node.
+func (n *Node) allowance() ring.Allowance {
+	d := n.directory.Load()
+	if d.Node(n.cfg.ID) == nil {
+		return ring.Allowance{}
+	}
+	return ring.Allowances(d)[n.cfg.ID]
 }
 
 // offHeap estimates the memory that the collector does not manage: the executable and its libraries.
@@ -111,7 +125,18 @@ func (n *Node) adjustMemory() {
 	_, busy := n.owners.Progress() // some replica is doing long work, such as loading a snapshot
 	n.memory.loading = busy && !n.loaded.Load()
 	outsideGoHeap := offHeap + n.table.Bytes() // SQLite allocates the page table's memory itself
-	n.memory.adjust(n.memoryUse(), outsideGoHeap, n.cfg.SetGCLimits)
+	n.memory.adjust(withinAllowance(n.memoryUse(), n.allowance()), outsideGoHeap, n.cfg.SetGCLimits)
+}
+
+// withinAllowance lowers the limit of a node that shares a small machine with many others, and must do with less garbage and cache
+// than usual. The limit that the node reports stays: it is compared with the resident size, which includes the shared executable.
+func withinAllowance(u message.MemoryUse, a ring.Allowance) message.MemoryUse {
+	usual := message.Overhead + u.CacheLimit // the part of the limit that is not for pages
+	allowed := a.Process + resources.Ballast
+	if a.Crowded() && allowed < usual {
+		u.Limit -= usual - allowed
+	}
+	return u
 }
 
 // adjust passes new limits to the collector and the cache, if they have changed enough. Near its limit, the collector runs more

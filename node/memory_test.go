@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/observe/metrics"
 	"dmalloc/message"
 )
@@ -84,6 +85,17 @@ func TestMemoryMetrics(t *testing.T) {
 		"dmalloc_memory_resident_bytes 9", "dmalloc_memory_limit_bytes 2.01326622e+08"} {
 		if !strings.Contains(string(text), line+"\n") {
 			t.Errorf("%s is not in\n%s", line, text)
+		}
+	}
+}
+
+// Nodes that crowd a small machine would together leave more garbage than it can hold.
+func TestCrowdedNodeLowersItsLimit(t *testing.T) {
+	const mib = 1 << 20
+	u := message.MemoryUse{}.WithLimits(10*mib, 64*mib)
+	for process, want := range map[uint64]uint64{0: 266, 256: 266, 200: 266, 38: 10 + 38 + 64} {
+		if got := withinAllowance(u, ring.Allowance{Process: process * mib}).Limit / mib; got != want {
+			t.Errorf("with %d MiB for the process, the limit is %d MiB, want %d", process, got, want)
 		}
 	}
 }

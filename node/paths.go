@@ -193,10 +193,10 @@ func (n *Node) servingReplica(m *message.Message, reply service.Reply) *owner.Re
 		reply(m.Answer(message.NotLeader, fmt.Sprintf("node %s has just started, and is waiting for the directory to confirm that it is still an owner of company %s; this requires a majority of the directory's owners", n.cfg.ID, m.Company)))
 		return nil
 	}
-	if n.placement.AwaitsCapacity(r) { // the company is new, and the reconcile loop has yet to give it a capacity
+	if n.placement.AwaitsCapacity(r) { // the reconcile loop has yet to give the company its capacity
 		n.wakeReconciler()
 		a := r.NotLeader(m)
-		a.Text = fmt.Sprintf("company %s has just been founded and is not ready yet; nothing was changed; try again", r.ID)
+		a.Text = fmt.Sprintf("company %s has just started and is not ready yet; nothing was changed; try again", r.ID)
 		reply(a)
 		return nil
 	}

@@ -75,6 +75,7 @@ func (n *Node) openServices() (err error) {
 	n.resources = resources.New(host{n}, resources.Config{
 		Memory:    n.cfg.Memory,
 		Zone:      n.cfg.Zone,
+		Machine:   n.cfg.Machine,
 		DiskSpace: n.cfg.DiskSpace,
 		SyncDelay: n.syncDelay,
 		Admitted:  n.startRecorded,

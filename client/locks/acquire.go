@@ -304,7 +304,7 @@ func (a *acquisition) expired(ctx context.Context) error {
 // noSpace explains why the company has refused a lock for lack of space.
 func (a *acquisition) noSpace(refusal error) error {
 	reserve := fmt.Sprintf("the reserve of %d locks is exhausted until some are released", message.ReservedLocks)
-	if !message.IsDiskFull(refusal) {
+	if !message.IsNodeFull(refusal) {
 		refusal = fmt.Errorf("company %s, which stores the locks, is full; nothing was changed; "+
 			"free some space in that company (`companies` shows its usage)", message.LockCompany)
 	}

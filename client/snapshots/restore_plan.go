@@ -201,8 +201,12 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 		x := all[i]
 		need := message.SizeText(needs[x.Company])
 		capacity := message.SizeText(next.Company(x.Company).Capacity)
-		return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; "+
-			"give the nodes --memory %s or more", x.Company, need, rpc.NodeList(x.Founders), capacity, ring.EnoughMemory(next))
+		advice := "give the nodes --memory " + ring.EnoughMemory(next) + " or more"
+		if node, short := ring.Limiter(next, next.Company(x.Company)); short != nil {
+			advice = short.Text(node) + "; provide more memory, run fewer nodes on that machine, or use --spill"
+		}
+		return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; %s",
+			x.Company, need, rpc.NodeList(x.Founders), capacity, advice)
 	}
 	return nil
 }

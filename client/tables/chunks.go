@@ -264,7 +264,7 @@ func putChunked(
 		index := len(m.chunkHashes)
 		m.chunkHashes = append(m.chunkHashes, sha256.Sum256(chunk[:n]))
 		chunkErr = probes.put(ctx, st.Unkeyed(), s, chunkKey(s, &m, index), chunk[:n], kind)
-		if message.CodeOf(chunkErr) == message.OutOfMemory && !message.IsDiskFull(chunkErr) {
+		if message.CodeOf(chunkErr) == message.OutOfMemory && !message.IsNodeFull(chunkErr) {
 			// Reword the error, which names a chunk's key that the user has never seen.
 			chunkErr = message.Errorf(message.OutOfMemory,
 				"the value was not stored: the table's companies ran out of space after %s; "+

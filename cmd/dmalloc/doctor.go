@@ -87,7 +87,7 @@ The checks leave no files behind. The exit status is 1 if any check fails.`,
 	fl.StringVar(&f.connect, "connect", "", "also check the running cluster that has a node at this HOST:PORT (default: $DMALLOC_CONNECT)")
 	fl.IntVar(&f.port, "port", 0, "message port of node 0; node i listens on PORT+i")
 	fl.StringVar(&f.http, "http", "", "HTTP address of node 0, as HOST:PORT; node i listens on PORT+i")
-	fl.Var(&f.memory, "memory", "heap memory that each node will contribute")
+	fl.Var(&f.memory, "memory", "heap memory that each node will contribute (default: $DMALLOC_MEMORY, or 1GiB)")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table or json")
 	return cmd
 }
@@ -107,6 +107,11 @@ func (f *doctorFlags) facts(ctx context.Context, nodesGiven bool) (facts doctor.
 	}
 
 	f.data = cmp.Or(f.data, strings.TrimSpace(os.Getenv(variableOf("data")))) // where `dmalloc node` would store its files
+	if text := strings.TrimSpace(os.Getenv(variableOf("memory"))); text != "" && f.memory == 0 {
+		if err := f.memory.Set(text); err != nil {
+			return facts, usage("invalid $%s: %v", variableOf("memory"), err)
+		}
+	}
 
 	// Without -n, the number of nodes on this machine comes from the cluster in --data, or else from --hostfile, or else from
 	// the cluster at --connect.

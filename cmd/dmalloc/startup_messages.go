@@ -17,7 +17,6 @@ import (
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/registers/signed"
-	"dmalloc/internal/daemon"
 	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
@@ -25,17 +24,17 @@ import (
 // announce prints the warnings and the summary of a cluster whose start began at begin. existed is false for a new cluster.
 func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, existed bool, begin time.Time) {
 	d := c.Launcher.Directory() // the launcher's own copy, whereas currentDirectory asks the nodes
-	for _, text := range startupWarnings(ctx, c.Heap, d, cfg.Hosts) {
-		cfg.Notice(text)
+	warnings := startupWarnings(ctx, c.Heap, d, cfg.Hosts)
+	current := running.CurrentDirectory(ctx, c.Heap)
+	if cfg.Memory == 0 {
+		warnings = withoutSmallMachines(warnings, current)
 	}
-	memory := d.Memory(d.Present()[0].ID)
-	memoryWarning := daemon.MemoryWarning(os.DirFS("/"), memory, cfg.Spill)
-	if memoryWarning != "" && len(cfg.Hosts) == 0 { // it describes only this machine
-		cfg.Notice(memoryWarning)
+	for _, text := range warnings {
+		cfg.Notice(text)
 	}
 
 	// d has only the companies with which the cluster was created. The first company is the directory.
-	companies := running.CurrentDirectory(ctx, c.Heap).Companies[1:]
+	companies := current.Companies[1:]
 	each := ""
 	if len(companies) > 1 {
 		each = " each"
@@ -126,6 +125,18 @@ func startupWarnings(
 		all = append(all, text)
 	}
 	return all
+}
+
+// withoutSmallMachines removes the warnings that a machine's RAM cannot hold the nodes' --memory. They are for a user who has not
+// asked for any: few machines hold the default cluster's, and the summary has the real capacity. A cgroup's limit is less obvious.
+func withoutSmallMachines(warnings []string, d *message.Directory) []string {
+	for id, a := range ring.Allowances(d) {
+		if a.Shortage != nil && !a.Shortage.Limit.Cgroup {
+			warning := health.ShortageWarning(message.NodeID(id), a.Shortage)
+			warnings = slices.DeleteFunc(warnings, func(text string) bool { return text == warning })
+		}
+	}
+	return warnings
 }
 
 // hostLossWarning returns a warning if the hostfile lists several hosts, but the first one took all nodes, so that losing it would

@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+
+	"dmalloc/internal/server/cluster/resources"
 )
 
 // collector configures the process's garbage collector. Go's runtime collects continuously while its live heap is near or above
@@ -31,7 +33,7 @@ const (
 
 // processCollector returns the process's only collector, and creates it on first use.
 var processCollector = sync.OnceValue(func() *collector {
-	c := &collector{ballast: make([]byte, 64<<20), limit: math.MaxInt64}
+	c := &collector{ballast: make([]byte, resources.Ballast), limit: math.MaxInt64}
 	c.afterCollection()
 	return c
 })

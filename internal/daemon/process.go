@@ -1,12 +1,8 @@
 package daemon
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
-	"io/fs"
 	"log/slog"
-	"math"
 	"net"
 	"os"
 	"runtime"
@@ -17,6 +13,7 @@ import (
 	"dmalloc/certs"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/cluster/resources"
 	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/transport/auth"
@@ -80,17 +77,15 @@ func threadsFor(allowed, processors int, spill bool) int {
 	return 8
 }
 
-// MemoryWarning returns a warning if a node's heap cannot fit within the memory limit of this process's cgroup, and otherwise "".
-func MemoryWarning(root fs.FS, memory uint64, spill string) string {
-	limit := uint64(math.MaxUint64)
-	for _, g := range cgroup.Memory(root, uint64(os.Getpid())) {
-		limit = min(limit, g.Limit)
+// machineOf returns the function with which a node measures its real memory.
+func machineOf(c launcher.NodeConfig) func() *message.Machine {
+	return func() *message.Machine {
+		limits := resources.MemoryLimits()
+		if launched := c.Control != ""; launched {
+			limits = resources.WithHostLimit(limits, c.Host)
+		}
+		return &message.Machine{Limits: limits, Spills: c.Spill != ""}
 	}
-	if memory <= limit || spill != "" {
-		return ""
-	}
-	return fmt.Sprintf("--memory is %s, but the cgroup's memory limit is %s, so the kernel will kill the node before its heap is full; raise the limit, lower --memory, or use --spill",
-		message.RoughSize(memory), message.RoughSize(limit))
 }
 
 // loadCertificate returns a node's certificate, or nil if dir is empty.
@@ -116,11 +111,6 @@ func (p Process) nodeConfig(c launcher.NodeConfig, at ports, own *certs.Config, 
 		"pid", os.Getpid(),
 	)
 
-	memory := cmp.Or(c.Memory, c.Settings.Memory)
-	if warning := MemoryWarning(os.DirFS("/"), memory, c.Spill); warning != "" {
-		p.Log.Warn(warning)
-	}
-
 	return node.Config{
 		ID:          c.ID,
 		Incarnation: c.Incarnation,
@@ -132,6 +122,7 @@ func (p Process) nodeConfig(c launcher.NodeConfig, at ports, own *certs.Config, 
 		Dir:         c.Dir,
 		Spill:       c.Spill,
 		Memory:      c.Memory,
+		Machine:     machineOf(c),
 
 		Listener: at.messages,
 		HTTP:     at.http,

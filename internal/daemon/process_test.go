@@ -4,12 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"runtime"
-	"strings"
 	"syscall"
 	"testing"
-	"testing/fstest"
 
 	"dmalloc/internal/transport/auth"
 )
@@ -28,20 +25,6 @@ func TestThreads(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "13")
 	if limitThreads(""); runtime.GOMAXPROCS(0) != 13 {
 		t.Error("GOMAXPROCS was not respected")
-	}
-}
-
-func TestMemoryWarning(t *testing.T) {
-	root := fstest.MapFS{
-		fmt.Sprintf("proc/%d/cgroup", os.Getpid()): {Data: []byte("0::/slice/service\n")},
-		"sys/fs/cgroup/slice/memory.max":           {Data: []byte("1073741824\n")},
-		"sys/fs/cgroup/slice/service/memory.max":   {Data: []byte("max\n")},
-	}
-	if got := MemoryWarning(root, 4<<30, ""); !strings.Contains(got, "--memory is 4 GiB, but the cgroup's memory limit is 1 GiB") {
-		t.Errorf("over the limit: %q", got)
-	}
-	if got := MemoryWarning(root, 1<<29, "") + MemoryWarning(root, 4<<30, "/spill") + MemoryWarning(fstest.MapFS{}, 4<<30, ""); got != "" {
-		t.Errorf("within the limit, with --spill, or without cgroups: %q", got)
 	}
 }
 

@@ -33,6 +33,8 @@ func testMain(m *testing.M) int {
 		}
 	}
 
+	_ = os.Setenv(memoryVariable, ampleMemory) // the name is valid
+
 	// The tests wait for much of their time, so run one more than there are processors. The flag -parallel overrides this.
 	_ = flag.Set("test.parallel", strconv.Itoa(runtime.GOMAXPROCS(0)+1))
 	flag.Parse()
@@ -85,6 +87,12 @@ func processes(dir string) []string {
 	}
 	return left
 }
+
+// memoryVariable makes the program see a machine of the given size. With ampleMemory, no test depends on the real one.
+const (
+	memoryVariable = "DMALLOC_TEST_MEMORY"
+	ampleMemory    = "1024GiB"
+)
 
 // siteVariable tells the test binary that it runs inside a site. Its value is the path of the built program.
 const siteVariable = "DMALLOC_TEST_SITE"

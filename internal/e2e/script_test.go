@@ -29,6 +29,7 @@ func scripts(t *testing.T, dir string) {
 			e.Setenv("TMPDIR", e.WorkDir)
 			e.Setenv("XDG_CACHE_HOME", filepath.Dir(binary)+"/cache")
 			e.Setenv("NO_COLOR", "1")
+			e.Setenv(memoryVariable, ampleMemory)
 
 			pythonClient, err := filepath.Abs("../../client/python/src") // dmalloc-bench measures it
 			e.Setenv("PYTHONPATH", pythonClient)

@@ -128,7 +128,7 @@ func FinishMove(ctx context.Context, st *Store, name string) error {
 			err = logMoveStep(ctx, st, message.MoveEnd, tableMove)
 		case message.CodeOf(err) == message.OutOfMemory && !s.Move.Cancelled:
 			full = message.Errorf(message.OutOfMemory, "cannot move keys of %s to company %s, which is full; they stay in company %s", name, s.Move.To, s.Move.From)
-			if message.IsDiskFull(err) {
+			if message.IsNodeFull(err) {
 				full = message.Errorf(message.OutOfMemory, "cannot move keys of %s to company %s: %v", name, s.Move.To, err)
 			}
 			err = logMoveStep(ctx, st, message.MoveCancel, tableMove)

@@ -91,16 +91,17 @@ func (mc *Client) refreshFreeSpace(ctx context.Context) error {
 	return nil
 }
 
-// diskAlarm returns the error for an allocation if a nearly full disk has caused its refusal, and otherwise nil.
+// diskAlarm returns the error for an allocation if a node's full disk or machine has caused its refusal, and otherwise nil.
 func diskAlarm(size uint64, refusal error) error {
-	if !message.IsDiskFull(refusal) {
+	if !message.IsNodeFull(refusal) {
 		return nil
 	}
 	return message.Errorf(message.OutOfMemory, "cannot allocate %s: %v", message.SizeText(size), refusal)
 }
 
 // outOfMemoryError returns the error for an allocation that does not fit. It reports the free space and how to get more.
-func outOfMemoryError(size uint64, all []packing.Space) error {
+// cause is the result of ring.Cause.
+func outOfMemoryError(size uint64, cause string, all []packing.Space) error {
 	var sum uint64
 	var largest packing.Space
 	var leaderless []string
@@ -128,9 +129,12 @@ func outOfMemoryError(size uint64, all []packing.Space) error {
 	if len(leaderless) > 0 {
 		text += "; skipped for lack of a leader: company " + strings.Join(leaderless, ", company ")
 	}
-	if sum > 0 {
+	switch {
+	case cause != "":
+		text += "; " + cause + "; " + message.MachineFullAdvice
+	case sum > 0:
 		text += "; request less, free memory with `f`, or add a node with `node add`"
-	} else {
+	default:
 		text += "; free memory with `f`, or add a node with `node add`"
 	}
 	return message.Errorf(message.OutOfMemory, "%s", text)

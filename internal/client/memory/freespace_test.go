@@ -15,7 +15,7 @@ func TestOutOfMemoryNamesSkippedCompanies(t *testing.T) {
 	for i := range 6 {
 		all = append(all, packing.Space{ID: message.CompanyID(3 + i), Bytes: 4096, Nodes: []message.NodeID{4}})
 	}
-	err := outOfMemoryError(2<<20, all)
+	err := outOfMemoryError(2<<20, "", all)
 	s := err.Error()
 	for _, want := range []string{"cannot allocate 2 MiB: only 1048 KiB is free; ",
 		"the largest free range is 1 MiB in company 1 (nodes 0,1,2);", "; skipped for lack of a leader: company 2; request less"} {
@@ -24,7 +24,7 @@ func TestOutOfMemoryNamesSkippedCompanies(t *testing.T) {
 		}
 	}
 	const rounded = "only 1706 MiB is free; the largest free range is 1706 MiB in"
-	if err := outOfMemoryError(100<<30, []packing.Space{{ID: 1, Bytes: 1747488 << 10}}); !strings.Contains(err.Error(), rounded) {
+	if err := outOfMemoryError(100<<30, "", []packing.Space{{ID: 1, Bytes: 1747488 << 10}}); !strings.Contains(err.Error(), rounded) {
 		t.Errorf("%v; want %q", err, rounded)
 	}
 	mc := New(rpctest.New(&message.Directory{Companies: []message.Company{{}, {Capacity: 5}, {Capacity: 7}}}, nil), Config{})

@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/internal/client/idempotency"
 	"dmalloc/internal/client/rpc"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 
@@ -60,7 +61,7 @@ func (mc *Client) keyedTooLarge(size uint64) error {
 		free += s.Bytes
 	}
 	if free < size || size <= message.PageSize { // the key is not the obstacle
-		return outOfMemoryError(size, all)
+		return outOfMemoryError(size, ring.Cause(mc.Directory()), all)
 	}
 
 	largest := all[0]

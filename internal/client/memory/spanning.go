@@ -9,6 +9,7 @@ import (
 	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/command/scatter"
 	"dmalloc/internal/core/cluster/packing"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -58,7 +59,7 @@ func (mc *Client) divide(size uint64) ([]message.Block, error) {
 	usable := slices.DeleteFunc(slices.Clone(all), unusable)
 	blocks := packing.Divide(size, usable)
 	if blocks == nil {
-		return nil, outOfMemoryError(size, all)
+		return nil, outOfMemoryError(size, ring.Cause(mc.Directory()), all)
 	}
 	return blocks, nil
 }

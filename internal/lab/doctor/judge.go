@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/graphviz"
@@ -34,7 +35,7 @@ type Finding struct {
 // Facts are the measurements. A nil pointer or an empty list means that the measurement was not requested (DOCTOR3).
 type Facts struct {
 	Nodes          int    // number of nodes that will run on this machine
-	Memory         uint64 // the --memory of each node
+	Memory         uint64 // the --memory of each node; 0 if none was given
 	Ports          []Port
 	Disk           *Disk
 	SnapshotStores []SnapshotStore
@@ -89,6 +90,9 @@ type Limits struct {
 	Memory uint64 // bytes that are available; 0 if it is not known
 	Cores  int
 
+	// MemoryLimit is the machine's RAM, or the limit of this process's cgroup if that is less. Its Bytes are 0 if it is not known.
+	MemoryLimit message.MemoryLimit
+
 	// Threads are the limits on processes, which count each thread. There are none if the system sets or reports none.
 	Threads []ThreadLimit
 }
@@ -141,6 +145,7 @@ const (
 	slowSync        = 20 * time.Millisecond  // a higher 99th percentile of fsync times gives a warning
 	noDisk          = 64 << 20               // with fewer free bytes, the check fails
 	nodeMemory      = 128 << 20              // bytes of memory that a nearly empty node uses
+	defaultMemory   = 1 << 30                // launcher.DefaultMemory, which this package may not import
 	nodeDisk        = 512 << 10              // the most disk space that such a node uses
 	diskTimes       = 4                      // disk use relative to the data: a log of twice its size, and two snapshots
 	logsDisk        = 512 << 20              // bytes: four uncompacted logs of two files each
@@ -305,7 +310,11 @@ func limits(f Facts) (out []Finding) {
 	}
 	out = append(out, fileLimit(l.Files, f.Nodes), threadLimit(l.Threads, f.Nodes))
 	if l.Memory > 0 {
-		out = append(out, memoryLimit(l.Memory, f.Nodes))
+		out = append(out, memoryLimit(l, f.Nodes))
+	}
+	// A running cluster reports by itself whether its --memory fits.
+	if l.MemoryLimit.Bytes > 0 && (f.Memory > 0 || f.Cluster == nil) {
+		out = append(out, heapLimit(l.MemoryLimit, max(f.Nodes, 1), f.Memory))
 	}
 	return append(out, coreCount(l.Cores, f.Nodes))
 }
@@ -349,7 +358,12 @@ func threadLimit(all []ThreadLimit, nodes int) Finding {
 		l.Limit, free(l), plural.Count(nodes, "node"), want)
 }
 
-func memoryLimit(available uint64, nodes int) Finding {
+// memoryLimit checks that the nodes can start.
+func memoryLimit(l *Limits, nodes int) Finding {
+	available := l.Memory
+	if l.MemoryLimit.Cgroup {
+		available = min(available, l.MemoryLimit.Bytes)
+	}
 	want := uint64(max(nodes, 1)) * nodeMemory
 	level, advice := Pass, ""
 	if available < want {
@@ -358,6 +372,28 @@ func memoryLimit(available uint64, nodes int) Finding {
 	}
 	return finding("memory", level, advice, "%s available; required for %s with an empty heap: about %s",
 		message.RoughSize(available), plural.Count(nodes, "node"), message.RoughSize(want))
+}
+
+// heapLimit checks that a limit holds the nodes' --memory, by the rule that the cluster will apply. Few machines hold the default
+// cluster's, so that is a warning only in a cgroup, as when a cluster starts.
+func heapLimit(limit message.MemoryLimit, nodes int, given uint64) Finding {
+	place := "this machine"
+	if limit.Cgroup {
+		place = "this cgroup (container)"
+	}
+	memory := cmp.Or(given, defaultMemory)
+	says := fmt.Sprintf("%s has %s of memory for %s with --memory %s",
+		place, message.RoughSize(limit.Bytes), plural.Count(nodes, "node"), message.FormatSize(memory))
+
+	short := ring.ShortageOf(limit, nodes, memory)
+	if short == nil {
+		return finding("heap", Pass, "", "%s, which fits", says)
+	}
+	level, advice := Warn, short.Advice()
+	if given == 0 && !limit.Cgroup {
+		level, advice = Pass, ""
+	}
+	return finding("heap", level, advice, "%s, of which only %s per node fits", says, message.RoughSize(short.Fits/uint64(nodes)))
 }
 
 func coreCount(cores, nodes int) Finding {

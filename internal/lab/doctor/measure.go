@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/server/cluster/resources"
 	"dmalloc/internal/server/company/spill"
 	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/sys/graphviz"
@@ -119,6 +120,9 @@ func MeasureClock(f func()) *Clock {
 // MeasureLimits queries the system's resource limits.
 func MeasureLimits() *Limits {
 	l := &Limits{Cores: runtime.NumCPU(), Memory: availableMemory("/proc/meminfo")}
+	if all := resources.MemoryLimits(); len(all) > 0 {
+		l.MemoryLimit = all[len(all)-1]
+	}
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err == nil {
 		l.Files = files.Cur

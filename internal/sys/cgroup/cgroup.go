@@ -13,11 +13,12 @@ import (
 
 // Group is the memory of a control group, in bytes.
 type Group struct {
+	Dir         string // relative to the root directory
 	Limit, Used uint64
 	Cache       uint64 // the part of Used that caches files, which the kernel can reclaim
 }
 
-// Memory returns the groups that contain a process and limit its memory. root is the root directory.
+// Memory returns the groups that contain a process and limit its memory, from the inside out. root is the root directory.
 func Memory(root fs.FS, pid uint64) (all []Group) {
 	for dir, v1 := range groups(root, pid, "memory") {
 		limitFile := "/memory.max"
@@ -35,7 +36,7 @@ func Memory(root fs.FS, pid uint64) (all []Group) {
 			inactive := Number(root, dir+"/memory.stat", statPrefix+"inactive_file")
 			active := Number(root, dir+"/memory.stat", statPrefix+"active_file")
 			used := Number(root, dir+usageFile, "")
-			all = append(all, Group{Limit: uint64(limit), Used: uint64(used), Cache: uint64(inactive + active)})
+			all = append(all, Group{Dir: dir, Limit: uint64(limit), Used: uint64(used), Cache: uint64(inactive + active)})
 		}
 	}
 	return all

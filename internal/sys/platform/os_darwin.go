@@ -28,3 +28,9 @@ func BootID() string {
 
 // blockBytes returns the unit of the block counts.
 func blockBytes(s *unix.Statfs_t) uint64 { return uint64(s.Bsize) }
+
+// TotalMemory returns the size of the machine's RAM in bytes, or 0 if it is unknown.
+func TotalMemory() uint64 {
+	bytes, _ := unix.SysctlUint64("hw.memsize")
+	return bytes
+}

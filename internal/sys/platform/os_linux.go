@@ -1,6 +1,7 @@
 package platform
 
 import (
+	"fmt"
 	"os"
 	"strings"
 
@@ -27,3 +28,11 @@ func BootID() string {
 
 // blockBytes returns the unit of the block counts. On Linux, Bsize is only the preferred size of a transfer.
 func blockBytes(s *unix.Statfs_t) uint64 { return uint64(s.Frsize) }
+
+// TotalMemory returns the size of the machine's RAM in bytes, or 0 if it is unknown.
+func TotalMemory() uint64 {
+	text, _ := os.ReadFile("/proc/meminfo")
+	var kib uint64
+	_, _ = fmt.Sscanf(string(text), "MemTotal: %d kB", &kib)
+	return kib << 10
+}

@@ -24,6 +24,7 @@ func buildAndRun(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	program = filepath.Join(dir, "dmalloc")
+	_ = os.Setenv("DMALLOC_TEST_MEMORY", "1024GiB") // so that the limits do not depend on this machine
 	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "dmalloc/cmd/dmalloc").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
 		return 1

@@ -98,6 +98,7 @@ func commonOperations() []Operation {
 		{Name: "restore across an upgrade", perform: restoreAcrossUpgrade, previous: true, family: backups, fits: canUpgrade},
 		{Name: "full heap", perform: fullHeap, family: resources},
 		{Name: "nearly full disk", perform: nearlyFullDisk, family: resources},
+		{Name: "full heap on a small machine", perform: smallMachine, family: resources},
 		{Name: "change of memory", perform: changeMemory, family: resources},
 		{Name: "another cluster", perform: outage(anotherCluster), family: outages, fits: hasOriginalNodes},
 		{Name: "trace", perform: outage(traceKill), family: outages, fits: replicated},

@@ -55,6 +55,21 @@ func nearlyFullDisk(r *run) {
 	r.pass(time.Second) // the leaders raise the capacities
 }
 
+// smallMachine lowers the RAM that the nodes share until it holds only a part of their --memory, and then fills the heap.
+func smallMachine(r *run) {
+	const noticed = 8 * time.Second // until the nodes have measured the RAM, and the leaders have changed the capacities
+	endFill := r.load.MayFill()
+	defer endFill()
+
+	ram := uint64(len(r.Nodes)) * 128 << 20
+	r.fault("the nodes share %s of RAM", message.FormatSize(ram))
+	r.RAM.Store(ram)
+	r.pass(noticed)
+	fullHeap(r)
+	r.RAM.Store(0)
+	r.pass(noticed)
+}
+
 // fullHeap allocates all memory, with or without idempotency keys, and frees it after a while.
 func fullHeap(r *run) {
 	endFill := r.load.MayFill()

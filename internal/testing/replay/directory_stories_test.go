@@ -14,6 +14,7 @@ import (
 var directoryStories = []story{
 	{name: "founding", play: foundOnHosts},
 	{name: "nodes", play: changeNodes},
+	{name: "machines", play: reportMachines, since: 9},
 	{name: "tables", play: changeTables, since: 5},
 	{name: "snapshots", play: restoreSnapshots, since: 5},
 	{name: "directory-names", play: changeNames, since: 5},
@@ -154,6 +155,16 @@ func changeNodes(s *script) {
 	o := s.current().Companies[1].Owners[0]
 	for _, to := range []message.NodeID{message.NoNode, o.Node} {
 		s.send(describe(message.MOVE, message.Move{Company: 1, From: o.Replica, Node: to, Epoch: s.current().Epoch}))
+	}
+}
+
+// reportMachines has nodes report a machine that is too small for their memory, which the releases up to format 9 ignore.
+func reportMachines(s *script) {
+	s.beginDirectory(smallCluster())
+	const node = `{"id":0,"boot":1,"address":"a","machine":{"limits":[{"id":"1","bytes":1048576}]}}`
+	for _, op := range []message.Op{message.BOOT, message.RESOURCES} {
+		s.send(message.Message{Op: op, Data: []byte(node)})
+		s.checksum()
 	}
 }
 

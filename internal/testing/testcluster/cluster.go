@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -78,6 +79,8 @@ type Cluster struct {
 	Memory   uint64                        // the --memory of the nodes that start from now on; 0 keeps their last one
 	Supports int                           // Config.Supports, for the nodes that start from now on
 	LowDisks sync.Map                      // has the IDs of the nodes whose disks are nearly full
+	// RAM is the size of one machine that all nodes share. They notice a change within 5 s. With 0, memory is unlimited.
+	RAM atomic.Uint64
 
 	cfg      Config
 	dir      string
@@ -231,6 +234,12 @@ func (c *Cluster) startOn(id message.NodeID, l net.Listener) error {
 			return 200 << 20, 100 << 30 // less free space than the margin of package resources
 		}
 		return resources.DiskSpace(cfg.Dir)
+	}
+	cfg.Machine = func() *message.Machine {
+		if bytes := c.RAM.Load(); bytes > 0 {
+			return &message.Machine{Limits: []message.MemoryLimit{{Bytes: bytes}}}
+		}
+		return nil
 	}
 
 	m := &machine{disk: powerfs.Watch(cfg.Dir)} // tracks what is not synced yet, for PowerOff

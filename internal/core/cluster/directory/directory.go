@@ -234,6 +234,7 @@ func changeNode(d *message.Directory, m *message.Message) company.Result {
 				n.Signs = req.Signs
 			}
 			setZone(d, n, req.Zone)
+			setMachine(d, n, req.Machine)
 		}
 		if r.Code == message.Done && d.Settings.Signed {
 			return recordKey(d, n) // DIRECTORY17

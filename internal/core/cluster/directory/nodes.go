@@ -64,13 +64,22 @@ func setZone(d *message.Directory, n *message.Node, zone string) {
 	}
 }
 
-// setResources records a node's memory, zone and disk alarm, unless the request is from an earlier start.
+// setMachine records the real memory of a node, which may change the capacities of all nodes that share it.
+func setMachine(d *message.Directory, n *message.Node, machine *message.Machine) {
+	if rulesFor(d).machines && !n.Machine.Equal(machine) {
+		n.Machine = machine
+		ring.SetCapacities(d)
+	}
+}
+
+// setResources records a node's memory, machine, zone and disk alarm, unless the request is from an earlier start.
 func setResources(d *message.Directory, n *message.Node, req message.Node) company.Result {
 	if req.Incarnation != n.Incarnation || req.Boot != n.Boot {
 		return refuse(message.Conflict, "node %s has restarted since it reported its resources; nothing was changed", n.ID)
 	}
 	n.Memory, n.DiskFull = req.Memory, req.DiskFull
 	setZone(d, n, req.Zone)
+	setMachine(d, n, req.Machine)
 	ring.SetCapacities(d)
 	return company.Result{}
 }

@@ -107,6 +107,8 @@ type rules struct {
 	liveRestores bool
 	// renewal: a MOVE of a voter to its own node replaces it with a new replica there. Before, that was refused.
 	renewal bool
+	// machines: BOOT and RESOURCES record Node.Machine, which limits the capacities. Before, it was ignored.
+	machines bool
 }
 
 var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
@@ -153,6 +155,7 @@ var rulesByFormat = func() (all [message.LatestFormat + 1]rules) {
 			assumeNameIndex: format >= 10,
 			liveRestores:    format >= 10,
 			renewal:         format >= 10,
+			machines:        format >= 10,
 		}
 	}
 	return all

@@ -20,7 +20,7 @@ func SetNeeds(d *message.Directory, used Usage) {
 	SetCapacities(d)
 }
 
-// SetCapacities divides each node's memory into shares for its companies, and sets each company's capacity to the smallest share
+// SetCapacities divides each node's Allowance into shares for its companies, and sets each company's capacity to the smallest share
 // that any of its owners gives it (RING4). If a node has two replicas of a company, one of which is lost, they count as one.
 func SetCapacities(d *message.Directory) {
 	held := make([][]*message.Company, len(d.Nodes)) // the companies of each node
@@ -33,8 +33,13 @@ func SetCapacities(d *message.Directory) {
 		}
 	}
 
-	for n, companies := range held {
-		divide(d.Memory(message.NodeID(n))/message.PageSize, companies)
+	for n, allowance := range Allowances(d) {
+		pages := allowance.Bytes / message.PageSize
+		if allowance.Shortage != nil {
+			ration(pages, held[n])
+		} else {
+			divide(pages, held[n])
+		}
 	}
 }
 
@@ -44,10 +49,7 @@ func SetCapacities(d *message.Directory) {
 // needs, but at most half of the pages that remain after them. Each company gets a part of it in proportion to its need. If the
 // needs together exceed the node's pages, they are ignored.
 func divide(pages uint64, companies []*message.Company) {
-	var needed uint64
-	for _, c := range companies {
-		needed += neededPages(c)
-	}
+	needed := totalNeed(companies)
 	fits := 0 < needed && needed <= pages
 	headroom := min(needed/3, (pages-min(pages, needed))/2)
 	if fits { // the largest needs come first, because what they leave determines the equal share of the others
@@ -68,6 +70,29 @@ func divide(pages uint64, companies []*message.Company) {
 		}
 		c.Capacity = min(c.Capacity, share*message.PageSize)
 	}
+}
+
+// ration is divide for a node with a Shortage. Its machine may not even hold the data that its companies have. Equal shares would then
+// let the emptier companies grow, so each gets a part of its need instead, and thus no free space.
+func ration(pages uint64, companies []*message.Company) {
+	needed := totalNeed(companies)
+	if needed <= pages {
+		divide(pages, companies)
+	}
+	for _, c := range companies {
+		if needed > pages {
+			c.Capacity = min(c.Capacity, scale(pages, neededPages(c), needed)*message.PageSize)
+		}
+		c.Capacity = max(c.Capacity, message.PageSize) // a company without any capacity counts as not founded yet
+	}
+}
+
+// totalNeed returns the pages that some companies need together.
+func totalNeed(companies []*message.Company) (pages uint64) {
+	for _, c := range companies {
+		pages += neededPages(c)
+	}
+	return pages
 }
 
 func neededPages(c *message.Company) uint64 {

@@ -53,6 +53,7 @@
 //	    all nodes up, no company is Misplaced, unless its data does not fit elsewhere.
 //	RING8  A node gets another replica only if the data passes Fit. A change that no user has requested also lowers no capacity
 //	    so far that the company is nearly full, and moves no company to a node whose disk is nearly full.
+//	RING9  The allowances of the nodes that share a machine or a cgroup fit into its memory together.
 //
 // The circle is even, but recomputing it for an added node would move more than RING2 allows. The directory therefore stores the
 // initial plan and changes it one replica at a time.

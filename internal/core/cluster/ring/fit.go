@@ -29,10 +29,14 @@ func Fit(d, next *message.Directory, used Usage) (needs Usage, why string) {
 	why = fmt.Sprintf("company %s uses %s, but its capacity would be %s", c.ID, message.RoughSize(used[c.ID]), message.RoughSize(c.Capacity))
 	next = placementOf(next) // a copy, in which to try the needs
 	SetNeeds(next, used)
-	if shortfall(d, next, used) != nil {
-		return nil, why + ", and other companies can spare the rest only with --memory " + EnoughMemory(next) + " or more"
+	c = shortfall(d, next, used)
+	if c == nil {
+		return used, ""
 	}
-	return used, ""
+	if node, short := Limiter(next, c); short != nil {
+		return nil, why + ", because " + short.Text(node)
+	}
+	return nil, why + ", and other companies can spare the rest only with --memory " + EnoughMemory(next) + " or more"
 }
 
 // shortfall returns a company whose capacity shrinks from d to next and is then zero, or less than the bytes that it uses. It

@@ -156,5 +156,5 @@ func anyPlacementFits(d *message.Directory, dead func(message.NodeID) bool, larg
 	}
 
 	needed := (slices.Max(load) + moved) * (largest + message.PageSize) // shares are whole pages
-	return !slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return d.Memory(n.ID) < needed })
+	return !slices.ContainsFunc(Allowances(d), func(a Allowance) bool { return a.Bytes < needed })
 }

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
@@ -60,4 +61,20 @@ func (ev *evaluator) newestReplica(c *message.Company) (newest message.ReplicaSt
 		}
 	}
 	return newest
+}
+
+// shortages warns of each machine or cgroup that cannot hold the --memory of its nodes.
+func (ev *evaluator) shortages() {
+	var reported []*ring.Shortage
+	for id, a := range ring.Allowances(ev.d) {
+		if a.Shortage != nil && !slices.Contains(reported, a.Shortage) {
+			reported = append(reported, a.Shortage)
+			ev.warn("%s", ShortageWarning(message.NodeID(id), a.Shortage))
+		}
+	}
+}
+
+// ShortageWarning returns the warning of a shortage, in which id is the first node that it affects.
+func ShortageWarning(id message.NodeID, s *ring.Shortage) string {
+	return fmt.Sprintf("--memory does not fit, so the heap is smaller: %s; %s", s.Text(id), s.Advice())
 }

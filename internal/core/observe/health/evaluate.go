@@ -73,6 +73,7 @@ func Evaluate(v View) Report {
 
 	ev.confirmCatchingUp()
 	ev.capacities()
+	ev.shortages()
 	ev.format()
 	ev.cutByProbes()
 	ev.setKillCosts()

@@ -119,10 +119,15 @@ func (ev *evaluator) warnOfReplacements() {
 			example = l.name
 		}
 	}
-	if example != "" {
-		ev.warn("if %s fails, its replicas will not all fit on the other nodes, so some companies will stay under-replicated; "+
-			"add nodes, delete data, or restart the nodes with --memory %s or more", example, message.FormatSize(memory))
+	if example == "" {
+		return
 	}
+
+	advice := "add nodes, delete data, or restart the nodes with --memory " + message.FormatSize(memory) + " or more"
+	if ring.Cause(ev.d) != "" { // a larger --memory would not fit either
+		advice = "add nodes on other machines, delete data, or provide more memory"
+	}
+	ev.warn("if %s fails, its replicas will not all fit on the other nodes, so some companies will stay under-replicated; %s", example, advice)
 }
 
 // tolerableLosses lists the zones, hosts and nodes that own companies, and without which every company keeps its majority. The

@@ -252,7 +252,7 @@ func (b *batch) commit(txn message.Txn, next *Record) error {
 	b.bytes = fetched.Bytes
 
 	_, err = b.call(b.target.id, m)
-	if message.CodeOf(err) == message.OutOfMemory && !message.IsDiskFull(err) {
+	if message.CodeOf(err) == message.OutOfMemory && !message.IsNodeFull(err) {
 		return message.Errorf(message.OutOfMemory,
 			"cannot move more keys of %s: company %s is full; free some space in it (`companies` shows its usage)",
 			b.Table.Name, b.target.id)

@@ -19,12 +19,13 @@ func (s *Service) ReconcileCapacity(r *owner.Replica) {
 	s.cfg.Propose(r, m, func(*message.Message) {}) // a failure is retried at the next tick
 }
 
-// AwaitsCapacity reports whether a company is so new that ReconcileCapacity has not given it a capacity. Clients already find it
-// in the directory, and it would refuse their keys as if it were full.
+// AwaitsCapacity reports whether a replica that has just started must not serve until ReconcileCapacity has run. There are two
+// reasons. A new company has no capacity yet, and would refuse keys as if it were full. And the capacity with which a company was
+// created or last stopped may be more than its owners' machines can hold now.
 func (s *Service) AwaitsCapacity(r *owner.Replica) bool {
-	if r.HasCapacity() {
+	if r.Sized() {
 		return false
 	}
 	c := s.host.Directory().Company(r.ID)
-	return c != nil && c.Capacity > 0
+	return c != nil && c.Capacity > 0 && r.AwaitsSize(c.Capacity)
 }

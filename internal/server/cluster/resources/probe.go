@@ -44,7 +44,7 @@ func (s *Service) nextProbe() time.Duration {
 	return coalesce.Until(probeInterval) // the next multiple of the interval, so that an idle node's timers fire together
 }
 
-// probeLoop probes the disk until the node stops. It writes to the lock file, whose contents mean nothing.
+// probeLoop probes the disk and measures the machine until the node stops. It writes to the lock file, whose contents mean nothing.
 func (s *Service) probeLoop() {
 	ctx := s.host.Context()
 	lock, err := os.OpenFile(filepath.Join(s.host.Dir(), "lock"), os.O_WRONLY, 0)
@@ -60,6 +60,7 @@ func (s *Service) probeLoop() {
 		s.lastProbe.Store(int64(took))
 		s.probeBegan.Store(nil)
 		s.cfg.Probed(took)
+		s.measureMachine()
 	}
 
 	// The loop has ended because the node is stopping, or because a probe has failed, which stops the node.

@@ -3,8 +3,10 @@ package resources
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -15,7 +17,7 @@ import (
 )
 
 // At each tick, a node compares its record in the directory with its real resources, and corrects the record with a RESOURCES
-// request (report). Two parts of that need more explanation.
+// request (report). Three parts of that need more explanation.
 //
 // The disk. It is nearly full when its free space is below a reserve (diskReserve). The record then has DiskFull set, which this
 // file calls the alarm. Leaders stop the companies with such an owner from growing (Capacity).
@@ -24,6 +26,10 @@ import (
 // an equal share is too small for a company's data, as after --memory was reduced, a NEEDS request records the companies' usage,
 // and the directory divides the memory unequally (mayShrink). When that data is freed, the leader sends NEEDS again
 // (updateNeeds).
+//
+// The machine. The record has the memory limits of the node's machine and cgroups, from which the directory derives how much of
+// --memory it may divide. A node cannot refuse a smaller limit. If a company's data then exceeds its share, its leader sends NEEDS,
+// so that the other companies give up that much.
 
 const (
 	// diskMargin is the free space that a disk needs besides that for the next Raft snapshot. It covers the writes that arrive
@@ -40,6 +46,7 @@ const (
 type Config struct {
 	Memory    uint64                      // the --memory of this start; 0 keeps the recorded one
 	Zone      string                      // likewise its --zone
+	Machine   func() *message.Machine     // measures the real memory; nil means that it is unlimited
 	DiskSpace func() (free, total uint64) // of the data directory; zeros if they are unknown
 	SyncDelay func() time.Duration        // of the injected fault `disk slow`
 	AwaitDisk func()                      // a test hook that simulates a slow disk, as in node.Config; may be nil
@@ -55,16 +62,31 @@ type Service struct {
 	host service.Host
 	cfg  Config
 
-	reporting  wait.SingleTask           // runs report or updateNeeds in the background, one at a time
-	probeBegan atomic.Pointer[time.Time] // nil between probes
-	lastProbe  atomic.Int64              // the time.Duration that the last complete probe took
+	reporting  wait.SingleTask                 // runs report or updateNeeds in the background, one at a time
+	machine    atomic.Pointer[message.Machine] // the last result of Config.Machine
+	probeBegan atomic.Pointer[time.Time]       // nil between probes
+	lastProbe  atomic.Int64                    // the time.Duration that the last complete probe took
 
 	estimate ring.Usage // the last result of EstimateUsage
 	measured time.Time  // when it was measured
 }
 
 // New returns the service.
-func New(host service.Host, cfg Config) *Service { return &Service{host: host, cfg: cfg} }
+func New(host service.Host, cfg Config) *Service {
+	s := &Service{host: host, cfg: cfg}
+	s.measureMachine()
+	return s
+}
+
+// Machine returns the real memory of this node, or nil if it is unlimited.
+func (s *Service) Machine() *message.Machine { return s.machine.Load() }
+
+// measureMachine updates the result of Machine. A cgroup's limit can change while the node runs.
+func (s *Service) measureMachine() {
+	if s.cfg.Machine != nil {
+		s.machine.Store(s.cfg.Machine())
+	}
+}
 
 // Service returns the hooks.
 func (s *Service) Service() service.Service {
@@ -86,8 +108,8 @@ func (s *Service) AwaitMemory(ctx context.Context) {
 	}
 }
 
-// tick compares the directory's record of this node with its --memory, its --zone and the state of its disk. If the record is out
-// of date, it starts a report. A later tick repeats one that fails.
+// tick compares the directory's record of this node with its --memory, its --zone, its machine and the state of its disk. If the
+// record is out of date, it starts a report. A later tick repeats one that fails.
 func (s *Service) tick() {
 	if !s.cfg.Admitted() {
 		return
@@ -103,14 +125,40 @@ func (s *Service) tick() {
 		Zone:        cmp.Or(s.cfg.Zone, recorded.Zone),
 		DiskFull:    s.diskFull(recorded.DiskFull),
 	}
+	if d.Format() >= message.MachinesFormat {
+		want.Machine = s.Machine()
+	}
 
-	upToDate := want.Memory == d.Memory(want.ID) && want.Zone == recorded.Zone && want.DiskFull == recorded.DiskFull
+	upToDate := want.Memory == d.Memory(want.ID) && want.Zone == recorded.Zone && sameHardware(want, *recorded)
 	switch {
 	case !upToDate:
 		s.reporting.Start(s.host.Go, func() { s.report(d, want) })
-	case slices.ContainsFunc(d.Companies, s.needsLess): // the companies' shares of the memory may be outdated
+	case slices.ContainsFunc(d.Companies, s.needsLess), slices.ContainsFunc(d.Companies, s.needsMore): // the shares are outdated
 		s.reporting.Start(s.host.Go, s.updateNeeds)
 	}
+}
+
+// sameHardware reports whether two records of a node agree on its machine and its disk.
+func sameHardware(a, b message.Node) bool {
+	return a.DiskFull == b.DiskFull && a.Machine.Equal(b.Machine)
+}
+
+// needsMore reports whether this node leads a company that a shortage of real memory has left with more data than its share, and
+// than the directory knows of (RESOURCES6).
+func (s *Service) needsMore(c message.Company) bool {
+	r := s.host.Replica(c.ID)
+	if c.ID == 0 || r == nil || !r.Leads() || s.Machine() == nil {
+		return false
+	}
+
+	// A full company may use a reserve beyond its capacity. That is no reason for a larger share.
+	status := r.Status()
+	held := min(ring.Occupied(status), status.Capacity)
+	if held <= max(c.Capacity, c.Need) {
+		return false
+	}
+	_, short := ring.Limiter(s.host.Directory(), &c)
+	return short != nil
 }
 
 // needsLess reports whether this node leads a company that no longer needs its share of the memory. c.Need is the usage that
@@ -169,7 +217,7 @@ func (s *Service) report(d *message.Directory, want message.Node) {
 
 	if want.Memory < d.Memory(want.ID) && !s.mayShrink(ctx, d, want.Memory) {
 		want.Memory = d.Memory(want.ID)
-		if want.DiskFull == before.DiskFull { // nothing else to report
+		if sameHardware(want, *before) { // nothing else to report
 			return
 		}
 	}
@@ -245,10 +293,29 @@ func (s *Service) Capacity(c *message.Company) uint64 {
 	return c.Capacity
 }
 
-// ExplainRefusal names the full disk in a company's OutOfMemory reply, if there is one.
+// ExplainRefusal names the full disk or machine in a company's OutOfMemory reply, if there is one.
 func (s *Service) ExplainRefusal(a *message.Message) {
 	if node, full := s.fullOwner(a.Company); full {
 		a.Final = node // Final names the node
 		a.Text = message.DiskFullText(node)
+		return
 	}
+
+	d := s.host.Directory()
+	c := d.Company(a.Company)
+	if c == nil || !lacksCapacity(a) {
+		return
+	}
+	if node, short := ring.Limiter(d, c); short != nil {
+		a.Final = node
+		a.Text = fmt.Sprintf("company %s has too little space left, because %s; nothing was changed; %s",
+			c.ID, short.Text(node), message.MachineFullAdvice)
+	}
+}
+
+// lacksCapacity reports whether an OutOfMemory reply is about the company's capacity. The same code also stands for other limits,
+// such as the number of names or mappings, which more memory would not raise.
+func lacksCapacity(a *message.Message) bool {
+	beginnings := []string{"cannot allocate ", "cannot add ", "cannot find space ", "the document's company is out of space"}
+	return slices.ContainsFunc(beginnings, func(text string) bool { return strings.HasPrefix(a.Text, text) })
 }

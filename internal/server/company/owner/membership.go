@@ -216,16 +216,24 @@ func (r *Replica) SendHeartbeat(to message.Owner, incarnation uint64) {
 	r.host.scheduler.send(nodeAddr{to.Node, incarnation}, []pb.Message{heartbeat})
 }
 
-// HasCapacity reports whether the replica has ever had a capacity. A company that is founded at run time starts without one.
-func (r *Replica) HasCapacity() bool {
-	if !r.sized.Load() {
-		_ = r.View(func(m Machine) { // without a state, the answer stays as it is
-			if h, ok := m.(*Heap); ok && h.Company.Status().Capacity > 0 {
-				r.sized.Store(true)
-			}
-		})
+// Sized reports whether this replica has already led its company with an acceptable capacity; see AwaitsSize.
+func (r *Replica) Sized() bool { return r.sized.Load() }
+
+// AwaitsSize reports whether the company has no capacity, or whether this replica leads it and has yet to lower its capacity to the
+// target. A company that is founded at run time starts without a capacity.
+func (r *Replica) AwaitsSize(target uint64) bool {
+	var now, lowest uint64
+	_ = r.View(func(m Machine) { // without a state, there is no capacity
+		if h, ok := m.(*Heap); ok {
+			now = h.Company.Status().Capacity
+			lowest = h.Company.ClampCapacity(target)
+		}
+	})
+	if now == 0 || !r.Leads() {
+		return now == 0
 	}
-	return r.sized.Load()
+	r.sized.Store(now <= lowest)
+	return now > lowest
 }
 
 // NeedsResize reports whether a CAPACITY request for the given target would change the company's capacity. The company adjusts a

@@ -91,7 +91,7 @@ type Replica struct {
 	lastMembership  atomic.Pointer[dragonboat.Membership] // what Members last read
 	reportedMembers atomic.Uint64                         // ReplicaStatus.Members, as last read
 	handingOver     atomic.Bool                           // HandOver is running
-	sized           atomic.Bool                           // caches HasCapacity
+	sized           atomic.Bool                           // see Sized
 
 	// The fault `raft hold`:
 	hold       atomic.Pointer[hold]          // nil unless it is held
