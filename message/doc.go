@@ -89,7 +89,9 @@
 //	                    Deferrable: a company that lacks the space replies Busy. The leader sets it
 //	16    WriteBack     the lease holder may buffer writes: section 10
 //	32    Confirm       a READ must be confirmed by a majority, even if the leader has a leader lease: section 10
-//	64    AskFirst      a JOB pauses before its first write and asks for permission
+//	64    AskFirst      a JOB pauses before its first write and asks for permission. In GET, SCAN and GATHER it means
+//	                    Brief: if the reply's data would exceed 64 KiB, the node may omit it. Such a reply has this flag too,
+//	                    and in size the data's approximate or greatest length; its other fields mean nothing
 //	128   Receipt       the change must be provable later: section 18
 //
 // A field is present if and only if it is not zero, varints have minimal length, and nothing follows the last field. Each message

@@ -29,6 +29,9 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 			return
 		}
 
+		if m.WantsBrief() && len(a.Data) > message.ShortData {
+			a.Omit(uint64(len(a.Data)))
+		}
 		a.Source = n.cfg.ID
 		a.Target = m.Source
 		if m.Flags&message.Traced != 0 { // the caller wants to know which nodes the request passed through

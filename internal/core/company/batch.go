@@ -218,14 +218,19 @@ func (c *Company) GatherAt(m *message.Message, now uint64) *message.Message {
 func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *message.Message) *message.Message {
 	var x message.Element
 	reply := (&Result{Index: c.index}).Answer(m)
-	single := message.Message{Op: message.Op(m.Value), Flags: m.Flags & message.PartOf, Txn: m.Txn}
+	single := message.Message{Op: message.Op(m.Value), Flags: m.Flags & (message.PartOf | message.Brief), Txn: m.Txn}
 	for all := m.Elements(); all.Next(&x); reply.Value++ {
 		single.Address = x.Address
 		single.Size = x.Size
 		single.Data = x.Key            // a GET has its key in Data,
 		single.Value = uint64(x.Route) // and in Value the key's original company, if the client was redirected
 		var g message.Gathered
-		if a := read(&single); a != nil && a.Status == message.Done {
+		a := read(&single)
+		if m.WantsBrief() && a != nil && (a.Omitted() || len(reply.Data) > message.ShortData) {
+			reply.Omit(message.MaxData) // the exact size would cost a look at every further element
+			return reply
+		}
+		if a != nil && a.Status == message.Done {
 			g = message.Gathered{Served: true, Data: a.Data}
 			if single.Op == message.GET {
 				got := a.GetReply()

@@ -41,6 +41,10 @@ func (c *Company) get(m *message.Message) *message.Message {
 	}
 
 	a := x.Answer(m)
+	if found && k.Size() > message.ShortData && m.WantsBrief() {
+		a.Omit(k.Size())
+		return a
+	}
 	if found && k.Size() > 0 {
 		a.Data = c.copyValue(k)
 	}
@@ -76,12 +80,16 @@ func (c *Company) scan(m *message.Message) *message.Message {
 			Range:   c.tables.keys.Range,
 			Read:    func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) },
 			MaxRows: uint64(c.thresholds.ReplyRows),
+			Brief:   m.WantsBrief(),
 		}
 		if isLock(x.Key) {
 			source.Range = c.rangeOfLocks
 			message.Set(a, message.ScanPage{NowMS: lockScanTime})
 		}
 		stop = keytree.Scan(source, m, x, a)
+		if a.Omitted() {
+			return a
+		}
 	} else if refused := c.checkKeyLocks(m, x); refused != nil && m.Size != 0 {
 		// In a ScanTotal, a Size other than 0 asks for a Conflict, instead of a list of in-doubt transactions, if a prepared
 		// transaction is about to change the range. The client asks for that when it adds up the counts of several companies.

@@ -26,6 +26,7 @@ type Source struct {
 	Read  func(at message.Addr, value []byte)
 
 	MaxRows uint64 // ends a reply as its size would; 0 means no limit
+	Brief   bool   // Scan omits a reply whose values make it long, without reading them: see message.Brief
 }
 
 // read returns a value in the memory of buffer.
@@ -46,14 +47,18 @@ func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (st
 		mode = message.ScanPlain
 	}
 
-	var count uint64
+	var count, omitted uint64
 	if mode == message.ScanCount {
 		t := tally(s.Range, x)
 		count = t.Count
 		a.Data = message.AppendTally(nil, t)
 		stop = t.Next
 	} else {
-		count, stop = s.listRows(a, x, mode, m.Size) // m.Size, unlike x.Size, limits the bytes of all values together
+		count, omitted, stop = s.listRows(a, x, mode, m.Size) // m.Size, unlike x.Size, limits the bytes of all values together
+	}
+	if omitted > 0 {
+		a.Omit(uint64(len(a.Data)) + omitted)
+		return stop
 	}
 
 	message.Set(a, message.ScanPage{
@@ -77,28 +82,34 @@ func (t *Tree) Total(x *message.Item, lastDrop uint64, a *message.Message) {
 // listRows fills a reply with at most x.Size rows, whose values take at most budget bytes. It returns their number, and where the reply
 // ends if that is before the end of the range. The first value may exceed scanBytes, because it could not be listed otherwise. A
 // second row always follows it, so that the client learns the next key.
+//
+// With s.Brief, omitted is the size of the values that listRows has only measured, because the reply would be long.
 func (s Source) listRows(
 	a *message.Message,
 	x *message.Item,
 	mode message.ScanMode,
 	budget uint64,
-) (count uint64, stop []byte) {
+) (count, omitted uint64, stop []byte) {
 	var value []byte
 	last := bytes.Clone(x.Key) // the key of the last row
 	s.Range(x.Key, x.Last, func(key []byte, e Entry) bool {
+		replySize := uint64(len(a.Data)) + omitted
 		// Neither the size of the reply nor MaxRows ends it before the second row. A MaxRows of 0 therefore never matches.
-		replyFull := count > 1 && (len(a.Data) > scanBytes || count == s.MaxRows)
+		replyFull := count > 1 && (replySize > scanBytes || count == s.MaxRows)
 		if count == x.Size || replyFull {
 			stop = after(last)
 			return false
 		}
 
 		r := e.Row(key)
-		overflowsReply := count > 0 && uint64(len(a.Data))+r.Size > scanBytes
+		overflowsReply := count > 0 && replySize+r.Size > scanBytes
 		switch {
 		case mode != message.ScanValues || r.Size == 0: // the row needs no value
 		case r.Size > budget || overflowsReply: // the reply ends with this row, without its value
 			stop = after(key)
+		case s.Brief && replySize+r.Size > message.ShortData:
+			omitted += r.Size
+			budget -= r.Size
 		default:
 			value = s.read(value, e)
 			budget -= r.Size
@@ -110,7 +121,7 @@ func (s Source) listRows(
 		count++
 		return stop == nil
 	})
-	return count, stop
+	return count, omitted, stop
 }
 
 // Digest returns the hash of the keys and versions in the range of a CheckKeys item. The check passes if its Data is the same.

@@ -36,7 +36,7 @@ const keepLeaseFor = 10 * time.Second
 
 // maxInlineRead is the size of the largest read that the receiving goroutine serves itself, provided that the leader holds a
 // lease and no entry is being applied. A larger read would delay the requests that arrive after it.
-const maxInlineRead = 64 << 10
+const maxInlineRead = message.ShortData
 
 // hasLease reports whether this replica holds a lease, so that no other replica can have become the leader yet. If it does,
 // any data that the caller read before the call was current at the time of that read.
@@ -118,7 +118,7 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 		return nil
 	}
 
-	a := r.machine.tryRead(m)
+	a := r.tryBriefRead(m)
 	if a == nil {
 		return nil
 	}
@@ -133,6 +133,23 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 	r.renewIfDue(left)
 	a.Term = lease.leadership.term
 	r.host.tracer.Read(r.ID, a.Term, m, trace.UnderLease)
+	return a
+}
+
+// tryBriefRead reads the state, unless an entry is being applied or a GET finds a long value that its sender wants. It then returns
+// nil. Thousands of connections may read at once, so only a read worker may copy such a value.
+func (r *Replica) tryBriefRead(m *message.Message) *message.Message {
+	if m.Op != message.GET || m.WantsBrief() {
+		return r.machine.tryRead(m)
+	}
+
+	m.Flags |= message.Brief
+	a := r.machine.tryRead(m)
+	m.Flags &^= message.Brief
+	if a != nil && a.Omitted() {
+		m.Size = a.Size // a GET has no other use for the field, and the queue needs to know
+		return nil
+	}
 	return a
 }
 
@@ -233,7 +250,8 @@ func needsConfirmation(m *message.Message) bool { return m.Flags&message.Confirm
 // share one ReadIndex.
 func (r *Replica) readBatch(batch []request) {
 	l := r.lead.Load()
-	if r.readUnderLease(l, batch) {
+	batch = r.readUnderLease(l, batch)
+	if len(batch) == 0 {
 		return
 	}
 
@@ -264,33 +282,47 @@ func (r *Replica) readBatch(batch []request) {
 	})
 }
 
-// readUnderLease serves a batch of reads without a ReadIndex, and reports whether it did. If not, it has sent no reply.
-func (r *Replica) readUnderLease(l *leadership, batch []request) bool {
-	mustConfirm := slices.ContainsFunc(batch, func(q request) bool { return needsConfirmation(q.m) })
-	if mustConfirm || !r.hasLease() {
-		return false
+// maxHeldReplies limits the bytes of the replies that a read worker holds until it has checked the lease. The last reply may
+// exceed it. Without a limit, a batch of short requests could take gigabytes.
+const maxHeldReplies = message.MaxData
+
+// readUnderLease serves the first reads of a batch without a ReadIndex, for as long as the lease lasts. It returns the others.
+func (r *Replica) readUnderLease(l *leadership, batch []request) (left []request) {
+	if slices.ContainsFunc(batch, func(q request) bool { return needsConfirmation(q.m) }) {
+		return batch
 	}
 
-	// Read first, and reply only if the lease has outlasted the reads.
-	answers := make([]struct {
+	type answer struct {
 		reply *message.Message
 		now   uint64
-	}, len(batch))
-	for i, q := range batch {
-		answers[i].reply, answers[i].now = r.readNow(q.m)
 	}
-	if !r.hasLease() { // the lease ended during the reads, so another leader may have changed the data
-		return false
-	}
-
-	r.host.cfg.BatchReplies(func() {
-		for i, q := range batch {
-			r.host.tracer.Read(r.ID, l.term, q.m, trace.UnderLease)
-			r.answerRead(l, q, answers[i].reply, answers[i].now)
+	answers := make([]answer, 0, len(batch))
+	for len(batch) > 0 && r.hasLease() {
+		// Read first, and reply only if the lease has outlasted the reads.
+		for held := 0; held < maxHeldReplies && len(answers) < len(batch); {
+			reply, now := r.readNow(batch[len(answers)].m)
+			answers = append(answers, answer{reply, now})
+			if reply != nil {
+				held += len(reply.Data)
+			}
 		}
-	})
-	r.renewIfDue(r.leaseRemaining(r.lease.Load()))
-	return true
+		if !r.hasLease() { // the lease ended during the reads, so another leader may have changed the data
+			break
+		}
+
+		r.host.cfg.BatchReplies(func() {
+			for i, a := range answers {
+				r.host.tracer.Read(r.ID, l.term, batch[i].m, trace.UnderLease)
+				r.answerRead(l, batch[i], a.reply, a.now)
+			}
+		})
+		r.renewIfDue(r.leaseRemaining(r.lease.Load()))
+
+		batch = batch[len(answers):]
+		clear(answers)
+		answers = answers[:0]
+	}
+	return batch
 }
 
 // HoldsLease reports whether this replica holds a leader lease, and renews the lease when that is due. It gives other readers the

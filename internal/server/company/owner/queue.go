@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,20 @@ const (
 	maxQueuedBytes = 64 << 20 // bytes, as queuedSize counts them
 	maxQueuedAll   = 96 << 20 // bytes in all queues of a node
 )
+
+// maxLongReads limits the long reads in a batch. The short reads that arrive meanwhile wait only for these, and overtake the others.
+const maxLongReads = 32
+
+// isLongRead reports whether m is a read whose reply is likely to be long.
+func isLongRead(m *message.Message) bool {
+	switch m.Op {
+	case message.READ, message.GET, message.SCAN: // Size is the most bytes of memory or values; for a GET, see tryBriefRead
+		return m.Size > message.ShortData && !m.WantsBrief()
+	case message.GATHER:
+		return !m.WantsBrief()
+	}
+	return false
+}
 
 // request is a queued message and the function that receives its reply.
 type request struct {
@@ -44,7 +59,8 @@ func queuedSize(m *message.Message) int { return len(m.Data) + len(m.NameChecks)
 type queue struct {
 	mu           sync.Mutex  // guards all fields
 	ready        sync.Cond   // wakes a worker that waits in take
-	items        []request   // the queued requests, oldest first
+	items        []request   // the queued requests, oldest first, except that the long reads come last
+	longReads    int         // how many of items are long reads (isLongRead)
 	bytes        int         // the queuedSize of items
 	inFlight     int         // the requests in all batches in flight; entries counts those batches
 	urgent       bool        // do not delay the next batch, for example because it has a SNAP; take clears it
@@ -104,7 +120,12 @@ func (q *queue) put(r request) bool {
 		return false
 	}
 
-	q.items = append(q.items, r)
+	if isLongRead(r.m) {
+		q.items = append(q.items, r)
+		q.longReads++
+	} else {
+		q.items = slices.Insert(q.items, len(q.items)-q.longReads, r)
+	}
 	q.bytes += size
 	q.urgent = q.urgent || r.m.Op == message.SNAP // a step of taking a heap snapshot, which the writers of all companies wait for
 	if q.delayTimer != nil {
@@ -266,6 +287,7 @@ func (q *queue) take(buf []request) []request {
 	rest := copy(q.items, q.items[n:])
 	clear(q.items[rest:])
 	q.items = q.items[:rest]
+	q.longReads = min(q.longReads, rest)
 	q.signalIfDue() // another worker may take the rest
 	return buf
 }
@@ -274,7 +296,8 @@ func (q *queue) take(buf []request) []request {
 // fits. q.mu is held.
 func (q *queue) nextBatch() (n, bytes int) {
 	entrySize := 0
-	for n < len(q.items) && n < message.MaxMessages {
+	eligible := len(q.items) - max(0, q.longReads-maxLongReads)
+	for n < eligible && n < message.MaxMessages {
 		m := q.items[n].m
 		// Estimate the encoded size, with 40 bytes for each block.
 		entrySize += messageOverhead + queuedSize(m) + len(m.Blocks)*40
@@ -311,6 +334,7 @@ func (q *queue) close() []request {
 
 	left := q.items
 	q.items = nil
+	q.longReads = 0
 	q.nodeBytes.Add(-int64(q.bytes))
 	q.bytes = 0
 	q.ready.Broadcast()
