@@ -82,6 +82,7 @@ func (n *Node) withReplyLoss(m *message.Message, reply func(*message.Message)) f
 			reply(a)
 		} else {
 			n.recorder.Dropped(n.cfg.ID, message.NoNode, a) // so that `trace` shows the loss
+			reply(nil)                                      // frees what the request holds in the transport
 		}
 	}
 }

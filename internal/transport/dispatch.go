@@ -178,15 +178,23 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 		x.reply(m.Answer(message.Unsupported, "this endpoint does not serve requests"))
 		return nil
 	}
-	t.cfg.Handle(c.ctx, peer, m, x.reply)
+	c.handleInTurn(peer, x)
 	return nil
 }
 
-// reply sends an ALIVE or the final reply on the connection that carried the request.
+// reply sends an ALIVE or the final reply on the connection that carried the request. nil ends the request without a reply.
 func (x *inboundRequest) reply(a *message.Message) {
 	c := x.c
 	to := x.from
 	if x.id == 0 && to != message.NoNode { // a one-way message from Tell
+		return
+	}
+
+	if a == nil || a.Op != message.ALIVE { // the request has ended
+		x.claim.release()
+		c.use.requests.Add(-1)
+	}
+	if a == nil {
 		return
 	}
 
@@ -201,9 +209,6 @@ func (x *inboundRequest) reply(a *message.Message) {
 	back := frame{kind: kindReply, src: c.t.cfg.Self, dst: x.src, id: x.id, urgent: x.urgent}
 	if a.Op == message.ALIVE {
 		back.kind = kindAlive
-	} else {
-		x.claim.release()
-		c.use.requests.Add(-1)
 	}
 	result, err := c.send(&back, &own)
 

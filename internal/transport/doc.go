@@ -102,8 +102,8 @@
 //	TRANSPORT18 A slow link is not a silent peer. While a frame between a client and a node arrives in parts, the client gets a
 //	    sign of life for them, whichever side receives it (progress.go). A write fails only if the peer reads nothing at all
 //	    (socket.go).
-//	TRANSPORT19 Requests that are longer than any transaction of the guaranteed size share one budget of bytes for all clients.
-//	    Beyond it, a node discards such a request as it arrives, and replies Busy (large.go).
+//	TRANSPORT19 The requests of all clients that exceed 16 KiB share a budget of bytes. Beyond it, a node discards such a request as
+//	    it arrives, and replies Busy. Only a few of their handlers build a long reply at once (large.go).
 //	TRANSPORT20 No request of a client from before the previous data format is handled or relayed (clientformat.go).
 //	TRANSPORT21 Between a client and a node, each side has only as many bytes in flight as the link delivers in half a second to
 //	    a second (pace.go, window.go).

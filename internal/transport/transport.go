@@ -40,8 +40,8 @@ type Config struct {
 	HTTP        net.Listener // the node's other port, which is only named in errors; may be nil
 	// Handle is called for each request, in order, on the connection's reader goroutine. It must not block. reply may be called
 	// from any goroutine: any number of times with an ALIVE (a sign that the request is still in progress), and then once with
-	// the final reply. ctx is canceled when the connection closes. m.Source is the sending node, or NoNode for a client's
-	// request, even if a node relayed it.
+	// the final reply, or with nil to end the request without one. ctx is canceled when the connection closes. m.Source is the
+	// sending node, or NoNode for a client's request, even if a node relayed it.
 	Handle func(ctx context.Context, from Peer, m *message.Message, reply func(*message.Message))
 
 	// Raft is called for each incoming Raft batch. It must not block or retain the payload.
@@ -144,13 +144,15 @@ type Transport struct {
 	seeds       atomic.Pointer[[]string] // see SetSeeds; nil if there are none
 	inside      atomic.Bool              // some node has been reached at its own address, rather than through a seed
 
-	batch      replyBatch   // see BatchReplies
-	admissions admissions   // accepted connections past the handshake
-	replies    replyBudget  // what waits in the queues of clients
-	largeBytes atomic.Int64 // of the large requests that clients are sending, or that are being served (large.go)
+	batch      replyBatch  // see BatchReplies
+	admissions admissions  // accepted connections past the handshake
+	replies    replyBudget // what waits in the queues of clients
+	large      largeBudget // the large requests that clients are sending, or that are being served
 	counters   counterValues
 	links      [message.MaxNodes]atomic.Pointer[link] // by node ID; nil until first used
 	routes     atomic.Pointer[routes]                 // reroute computes them from nodes, edges and down
+
+	replyBuilders chan struct{} // has an element for each handler that may be building a long reply (large.go)
 
 	mu      sync.Mutex              // guards what follows
 	inbound map[*conn]struct{}      // accepted message connections
@@ -186,6 +188,8 @@ func New(cfg Config) (*Transport, error) {
 	}
 
 	t := &Transport{
+		replyBuilders: make(chan struct{}, maxReplyBuilders),
+
 		cfg:     cfg,
 		epoch:   time.Now(),
 		pending: newPendingTable(cfg.Limits.Pending),
