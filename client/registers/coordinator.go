@@ -44,6 +44,7 @@ type coordinator struct {
 	writeAll bool            // a put needs all replicas, not a majority
 	pause    uint64          // a read pauses writes on its replicas up to this directory epoch; 0 for none
 	restores bool            // it is a write of a restore, which neither waits for a restore nor yields to one
+	brief    bool            // a read ends with longValueError if a replica has a long value
 	begin    time.Time       // when the operation began
 	trace    func(rpc.Event) // nil unless the caller traces its requests
 
@@ -84,6 +85,7 @@ func (rc RegisterClient) newCoordinator(id message.RegisterID) *coordinator {
 	r.place = rc.placement()
 	r.pause = 0
 	r.restores = false
+	r.brief = false
 	r.begin = time.Now()
 	r.trace = rc.rpc.Tracer()
 	r.writeAll = rc.rpc.Directory().Settings.Acks == "all"
@@ -131,6 +133,9 @@ func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 				final := got.a.Status == message.Forbidden || got.a.Status == message.Conflict
 				if final {
 					return got.a.Err() // resending cannot help
+				}
+				if r.brief && got.a.Status == message.Done && got.q.Kind == registers.Get && got.a.Size > message.ShortData {
+					return longValueError(got.a.Size)
 				}
 			}
 			r.handleReply(got)

@@ -20,6 +20,16 @@ import (
 // RegisterAt returns one node's copy of a register, which may be older than what ReadRegister returns. NotWritten means that
 // the node has no copy, and NoSuchNode that there is no such node.
 func (rc RegisterClient) RegisterAt(ctx context.Context, node message.NodeID, address uint64) (Register, error) {
+	return withinBudget(ctx, func(brief bool) (Register, error) {
+		if brief { // a replica always sends its whole copy
+			return Register{}, longValueError(message.MaxData)
+		}
+		return rc.copyAt(ctx, node, address)
+	})
+}
+
+// copyAt implements RegisterAt.
+func (rc RegisterClient) copyAt(ctx context.Context, node message.NodeID, address uint64) (Register, error) {
 	id := message.RegisterID{Address: address}
 	m := message.New(message.REGGET)
 	m.SetRegister(id)

@@ -184,6 +184,9 @@ func (r *coordinator) sendRequest(q registers.Request, now time.Time) {
 		m.Data = q.Value
 	default: // registers.Get
 		m.Size = min(q.MaxValueSize, message.MaxData)
+		if r.brief {
+			m.Size = min(m.Size, message.ShortData)
+		}
 		oneRound, twoRounds := TakeReadCounts(r.rc) // for the node's statistics
 		m.SetReadCounts(oneRound, twoRounds)
 		m.SetRegisterPause(r.pause)

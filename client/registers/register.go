@@ -90,23 +90,30 @@ func (rc RegisterClient) placement() *ring.Placement {
 // that completed before it began, or of a concurrent write. The caller owns the value. NotWritten means that the register
 // was never written, or that a restore has undone all its writes.
 func (rc RegisterClient) ReadRegister(ctx context.Context, address uint64) (Register, error) {
-	r, err := Read(ctx, rc, message.RegisterID{Address: address})
-	if err != nil {
-		return Register{}, err
-	}
-	return r, nil
+	return withinBudget(ctx, func(brief bool) (Register, error) {
+		return rc.read(ctx, message.RegisterID{Address: address}, brief)
+	})
 }
 
 // Read is ReadRegister for a register in any space, such as that of job modules. If the register is erased, it returns the tag
 // of the erasure together with NotWritten, because the next write must exceed that tag.
 func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Register, error) {
+	const brief = false
+	return rc.read(ctx, id, brief)
+}
+
+// read implements Read. If brief is set, it fails with longValueError instead of fetching a long value.
+func (rc RegisterClient) read(ctx context.Context, id message.RegisterID, brief bool) (Register, error) {
 	if rc.rpc.Directory().Settings.Signed {
+		if brief { // a replica always sends the value with its signatures
+			return Register{}, longValueError(message.MaxData)
+		}
 		return rc.readSigned(ctx, id)
 	}
 	for {
 		// A read that sees an unfinished write must write the value back. A read-only client may not supply a value, so it
 		// depends on the replica that has it. Conflict means that this replica has failed since, and the read then starts again.
-		got, err := rc.readOnce(ctx, id)
+		got, err := rc.readOnce(ctx, id, brief)
 		if message.CodeOf(err) != message.Conflict {
 			return got, err
 		}
@@ -114,9 +121,10 @@ func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Regist
 }
 
 // readOnce is one attempt to read an unsigned register.
-func (rc RegisterClient) readOnce(ctx context.Context, id message.RegisterID) (Register, error) {
+func (rc RegisterClient) readOnce(ctx context.Context, id message.RegisterID, brief bool) (Register, error) {
 	run := rc.newCoordinator(id)
 	defer run.close()
+	run.brief = brief
 
 	c := run.call()
 	run.values = run.order.nearest(run.values[:0]) // only these return a value that is larger than inlineBytes

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/internal/client/batch"
 	"dmalloc/internal/client/kv"
+	"dmalloc/internal/command/replybudget"
 	"dmalloc/message"
 )
 
@@ -293,7 +294,7 @@ func getBatch(
 			if limitExceeded() {
 				return nil, ErrBatchTooLarge
 			}
-			return st.Do(ctx, company, m)
+			return replybudget.Do(ctx, st, company, m)
 		},
 		// Gathered reports whether the element is finished. If not, Single reads it again.
 		Gathered: func(i int, g *message.Gathered) bool {

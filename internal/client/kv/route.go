@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/client/commit"
 	"dmalloc/internal/client/rpc"
 	"dmalloc/internal/client/scope"
+	"dmalloc/internal/command/replybudget"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -179,7 +180,7 @@ func (st *Store) DoKey(ctx context.Context, c message.CompanyID, key []byte, m *
 	var trail Trail
 	for {
 		m.Value = uint64(st.RouteOf(c, key)) // a GET has no items, so it has the route in Value
-		a, err := st.Do(ctx, c, m)
+		a, err := replybudget.Do(ctx, st, c, m)
 		if err != nil {
 			return nil, err
 		}

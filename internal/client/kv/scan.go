@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/internal/client/scope"
+	"dmalloc/internal/command/replybudget"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -42,7 +43,7 @@ func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanReques
 	if p := scope.Snapshot(ctx); p != nil {
 		return p.Scan(c, m)
 	}
-	a, err := st.Do(ctx, c, m)
+	a, err := replybudget.Do(ctx, st, c, m)
 	if err == nil {
 		err = a.Err()
 	}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"errors"
 	"io"
 
@@ -10,8 +11,8 @@ import (
 // growth is the factor by which the buffer of a body grows. It bounds what a request is charged beyond the bytes that have arrived.
 const growth = 4
 
-// TryReserve is Reserve without waiting.
-func (c *Call) TryReserve(n int) bool {
+// tryReserve is Reserve without waiting.
+func (c *Call) tryReserve(n int) bool {
 	if n <= ProgressBytes { // buffers of up to 64 KiB are not charged
 		return true
 	}
@@ -24,12 +25,19 @@ func (c *Call) TryReserve(n int) bool {
 // Reserve waits until the request may hold n bytes in total, so that many large transfers do not fill the node's memory (WEB3).
 // Small buffers are not charged. The reservation ends with ReleaseMemory, or with the request.
 func (c *Call) Reserve(n int) error {
-	if c.TryReserve(n) {
+	if c.tryReserve(n) {
 		return nil
 	}
-
 	ctx, cancel := c.context(c.Timeout, 0) // 0: no limit for each step
 	defer cancel()
+	return c.reserve(ctx, n)
+}
+
+// reserve is Reserve until ctx ends.
+func (c *Call) reserve(ctx context.Context, n int) error {
+	if c.tryReserve(n) {
+		return nil
+	}
 	err := c.memory.grow(ctx, int64(n))
 	if err == nil || errors.Is(err, errEvicted) {
 		return err
@@ -41,21 +49,6 @@ func (c *Call) Reserve(n int) error {
 
 // ReleaseMemory ends the request's reservation of memory.
 func (c *Call) ReleaseMemory() { c.memory.release() }
-
-// WithMemory runs read, which loads and sends a response whose size is not known in advance. If TryReserve fails for the
-// response, read must drop it and return its size as need. WithMemory then waits until that much is reserved, and runs read
-// again. This way, a request holds no response while it waits. read returns a need of 0 when it has finished or failed.
-func (c *Call) WithMemory(read func() (need int, err error)) error {
-	for {
-		need, err := read()
-		if need == 0 {
-			return err
-		}
-		if err := c.Reserve(need); err != nil {
-			return err
-		}
-	}
-}
 
 // Receive reads from a body until it has n bytes or the body ends, and reuses buffer if that is large enough. Memory is allocated
 // and charged as the bytes arrive, so a declared length alone costs nothing.

@@ -43,6 +43,7 @@ type Call struct {
 	request   request     // what the pools know of this call
 	slot      *share      // its slot in the pool of open requests or of streams; nil if the route does not count
 	memory    *share      // its share of the memory for large buffers; nil until it needs one
+	replies   replyBudget // charges what it fetches to memory, under WithMemory
 	streaming bool        // the request counts as a stream
 	unwatch   func() bool // for a stream: stops watching for the revocation of its token
 }

@@ -11,7 +11,8 @@
 //	WEB1  A refused request has changed nothing.
 //	WEB2  Every wait has a timeout: for headers, for a stalled body, for a client that stops reading, and for the heap.
 //	WEB3  Every resource has a limit: connections, open requests, large buffers, temporary files, headers and bodies.
-//	    The server checks the size of every body before its handler runs (serve.go).
+//	    The server checks the size of every body before its handler runs (serve.go), and reserves the memory for a long reply of
+//	    the cluster before it fetches that (replies.go).
 //	WEB4  Dispatch, the index, the OpenAPI description and the metrics all derive from the same Route values.
 //	WEB5  Another site cannot reach the heap through a visitor's browser: Host and Origin are checked before anything else.
 //	    Pages of Config.Origins may use only documents. Pages of Config.PublicURLs are the cluster's own.

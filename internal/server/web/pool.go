@@ -40,7 +40,7 @@ type pool struct {
 	byToken   map[*credential]int64 // what each token holds, at all addresses
 	byCaller  map[identity]int64    // what each token holds at each address
 	holders   []*share              // in no order
-	queue     []*share              // the shares that wait in grow, oldest first
+	queue     []*share              // the shares that wait in grow: the holders and then the others, each oldest first
 	overdrawn *share                // the one holder that was let past the limit to break a deadlock: see overdraft
 }
 
@@ -112,7 +112,7 @@ func (s *share) grow(ctx context.Context, size int64) error {
 	p.mu.Lock()
 	s.want = max(size, s.size)
 	s.granted = make(chan struct{})
-	p.queue = append(p.queue, s)
+	p.enqueue(s)
 	p.dispatch()
 	p.mu.Unlock()
 
@@ -134,15 +134,38 @@ func (s *share) grow(ctx context.Context, size int64) error {
 	}
 }
 
-// release empties the share. It can grow again afterwards. A nil share holds nothing.
-func (s *share) release() {
+// enqueue adds a share to the queue. A holder goes ahead of the empty shares, because what it holds is of no use until it has the
+// rest. The caller holds p.mu.
+func (p *pool) enqueue(s *share) {
+	at := len(p.queue)
+	for s.size > 0 && at > 0 && p.queue[at-1].size == 0 {
+		at--
+	}
+	p.queue = slices.Insert(p.queue, at, s)
+}
+
+// release empties the share. It can grow again afterwards.
+func (s *share) release() { s.lowerTo(0) }
+
+// lowerTo sets the share to size, if it is larger. A nil share holds nothing.
+func (s *share) lowerTo(size int64) {
 	if s == nil {
 		return
 	}
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()
-	s.pool.resize(s, 0)
+	s.pool.resize(s, min(size, s.size))
 	s.pool.dispatch()
+}
+
+// held returns the size of the share, which may be nil.
+func (s *share) held() int {
+	if s == nil {
+		return 0
+	}
+	s.pool.mu.Lock()
+	defer s.pool.mu.Unlock()
+	return int(s.size)
 }
 
 // light reports whether a caller that holds this amount may use a reserve. The amount must be less than half of one reserve.
@@ -207,7 +230,7 @@ func addOrDelete[K comparable](m map[K]int64, key K, delta int64) {
 	}
 }
 
-// dispatch grants the waiting shares that fit, oldest first. Only a caller that may use a reserve can overtake one that still
+// dispatch grants the waiting shares that fit, in the order of the queue. Only a caller that may use a reserve can overtake one that still
 // waits. The caller holds p.mu.
 func (p *pool) dispatch() {
 	grant := func(s *share) {
@@ -240,7 +263,7 @@ func (p *pool) dispatch() {
 // hold anything.
 //
 // There is only one candidate. If a share has already been granted in this way, it is that one, p.overdrawn. Otherwise it is the
-// oldest in the queue.
+// first in the queue.
 func (p *pool) overdraft() int {
 	active := p.used // what the shares outside the queue hold
 	for _, s := range p.queue {

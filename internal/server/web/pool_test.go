@@ -83,3 +83,21 @@ func TestNetworkOf(t *testing.T) {
 		}
 	}
 }
+
+func TestHolderGrowsBeforeNewRequestsBegin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(32, time.Hour)
+		other, holder := occupy(t, p, 24), occupy(t, p, 8)
+		newcomer := p.newShare(holder.request)
+		for _, s := range []*share{newcomer, holder} {
+			go func() { _ = s.grow(t.Context(), 20) }() // the newcomer waits until the test ends
+			synctest.Wait()
+		}
+
+		other.release()
+		synctest.Wait()
+		if holder.held() != 20 || newcomer.held() != 0 {
+			t.Errorf("the holder has %d, and the newcomer %d; want 20 and 0", holder.held(), newcomer.held())
+		}
+	})
+}

@@ -145,6 +145,7 @@ type Server struct {
 	open      *pool        // of requests
 	waiters   *pool        // of requests that wait for a pager
 	transfers *pool        // of bytes in large buffers
+	advances  atomic.Int32 // the reads that may fetch a long reply before it is charged to transfers
 	watches   *watchBudget // limits the memory of the streams of documents
 	stats     *stats
 	features  []Feature

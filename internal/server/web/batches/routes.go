@@ -404,7 +404,7 @@ func getBatch(c *web.Call) error {
 			total += len(rows[i].Value)
 		}
 		need = b.memory + 2*total // the values, and their copy in the response
-		if !c.TryReserve(need) {
+		if !c.TryKeep(need) {
 			return need, nil // WithMemory waits until need bytes are reserved, and then calls this function again
 		}
 

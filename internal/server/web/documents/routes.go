@@ -327,7 +327,7 @@ func sendDocument(c *web.Call) (need int, err error) {
 
 	const withIndex = true
 	b := append(d.AppendJSON(nil, withIndex), '\n')
-	if !c.TryReserve(len(b)) {
+	if !c.TryKeep(len(b)) {
 		return len(b), nil
 	}
 	return 0, web.WriteBody(c.W, http.StatusOK, "application/json", b)

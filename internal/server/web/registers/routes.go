@@ -202,28 +202,38 @@ func decodeRegister(d *web.Decoder) uint64 {
 	return uint64(a)
 }
 
-func readRegister(ctx context.Context, c *web.Call, h web.Heap, address uint64) (register, error) {
-	got, err := h.ReadRegister(ctx, address)
-	if err != nil {
-		return register{}, err
-	}
-	return describeRegister(c, got)
+func readRegister(_ context.Context, c *web.Call, h web.Heap, address uint64) (register, error) {
+	return loadRegister(c, func(ctx context.Context) (client.Register, error) { return h.ReadRegister(ctx, address) })
 }
 
-// describeRegister builds the response for a register. It waits for the memory to encode a large value.
-func describeRegister(c *web.Call, got client.Register) (register, error) {
-	out := register{Address: got.Address, Tag: got.Tag, Text: got.Address}
-	isText := utf8.Valid(got.Value)
-	if err := c.Reserve(encodedSize(got.Value, isText)); err != nil {
-		return out, err
-	}
-	if isText {
-		s := string(got.Value)
-		out.Value = &s
-	} else {
-		out.Data = &got.Value
-	}
-	return out, nil
+// loadRegister builds the response for the register that read returns. It waits for the memory that a large value needs.
+func loadRegister(c *web.Call, read func(context.Context) (client.Register, error)) (out register, err error) {
+	err = c.WithMemory(func() (need int, err error) {
+		ctx, cancel := c.Context()
+		defer cancel()
+		got, err := read(ctx)
+		if err != nil {
+			return 0, err
+		}
+
+		isText := utf8.Valid(got.Value)
+		need = encodedSize(got.Value, isText)
+		if need > web.ProgressBytes {
+			need += len(got.Value) // the value stays in memory while its encoding is sent
+		}
+		if !c.TryKeep(need) {
+			return need, nil
+		}
+
+		out = register{Address: got.Address, Tag: got.Tag, Text: got.Address}
+		if isText {
+			out.Value = new(string(got.Value))
+		} else {
+			out.Data = &got.Value
+		}
+		return 0, nil
+	})
+	return out, err
 }
 
 // encodedSize is about how many bytes a value has in JSON.
@@ -275,9 +285,11 @@ func writeRegister(ctx context.Context, _ *web.Call, h web.Heap, in client.Regis
 
 // storedRegister returns this node's own copy of a register, which may be stale, because no quorum is asked.
 func storedRegister(ctx context.Context, c *web.Call, h web.Heap, address uint64) (register, error) {
-	got, err := h.RegisterAt(ctx, c.Config().Node, address)
+	out, err := loadRegister(c, func(ctx context.Context) (client.Register, error) {
+		return h.RegisterAt(ctx, c.Config().Node, address)
+	})
 	if err == nil {
-		return describeRegister(c, got)
+		return out, nil
 	}
 	if message.CodeOf(err) == message.NotWritten && !registers.IsErased(err) {
 		// If the replicas are unknown, err is still correct, only less helpful.

@@ -110,7 +110,7 @@ func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
 		need += len(row.Value)
 	}
 
-	if !c.TryReserve(need) {
+	if !c.TryKeep(need) {
 		return need, nil
 	}
 	return 0, c.WriteJSON(http.StatusOK, tablePage{Keys: web.NonNil(rows), Next: next})

@@ -251,7 +251,7 @@ func sendValue(c *web.Call) (need int, err error) {
 			return 0, errSkipValue
 		}
 		if c.W.Status == 0 { // the first piece; no later one is larger
-			if c.R.Method != http.MethodHead && !c.TryReserve(len(p)) {
+			if c.R.Method != http.MethodHead && !c.TryKeep(len(p)) {
 				need = len(p)
 				return 0, errSkipValue
 			}
