@@ -82,6 +82,8 @@ type NodeStatus struct {
 	// Delays are the artificial delays that a topology or a fault adds to the frames that this node sends to its neighbors. They
 	// do not include the network's own latency.
 	Delays []Delay `json:"delays,omitempty"`
+	// Clients counts the connections of Go programs and shells.
+	Clients ClientConnections `json:"client_connections,omitzero"`
 	// Certificates is nil without TLS.
 	Certificates *CertificateStatus `json:"certificates,omitempty"`
 	// Backup is nil without a snapshot schedule.
@@ -96,6 +98,12 @@ type NodeStatus struct {
 	Repairs []Repair `json:"repairs,omitempty"`
 	// ChangedByOthers is set once a program other than the launcher has asked this process to change data.
 	ChangedByOthers bool `json:"changed_by_others,omitempty"`
+}
+
+// ClientConnections says how many connections from clients a node's message port has, and how many it accepts.
+type ClientConnections struct {
+	Open  int `json:"open"`
+	Limit int `json:"limit"`
 }
 
 // BackupStatus is the status of scheduled snapshots and their backup files on one node.

@@ -42,6 +42,7 @@ func (n *Node) Status() message.NodeStatus {
 	}
 	s.Detector = n.detectorView()
 	s.Jobs = n.jobs.Running()
+	s.Clients = n.transport.ClientConnections()
 	for _, other := range n.directory.Load().Nodes {
 		if d := n.transport.Delay(other.ID); d > 0 { // from the topology's latency, or an injected fault
 			s.Delays = append(s.Delays, message.Delay{Node: other.ID, US: d.Microseconds()})

@@ -30,6 +30,7 @@ func (n *Node) openTransport() (err error) {
 		Proxied:          n.audit.Proxied,
 		Ready:            func() bool { return n.open.Load() && n.unready() == nil },
 		Dial:             n.cfg.Dial,
+		Limits:           transport.Limits{Connections: clientConnections()},
 	})
 	if err != nil {
 		return err

@@ -12,6 +12,9 @@ import (
 // This file has what all of a node's clients share: the connections (TRANSPORT23), and the memory for replies that wait to be sent
 // (TRANSPORT2).
 
+// MaxClientConnections is the default of Limits.Connections.
+const MaxClientConnections = 4096
+
 // maxPeerConnections is the budget of the other nodes. Each may have replaced a connection of each class, while the
 // old one has not been found dead yet.
 const maxPeerConnections = 2 * int(numClasses) * message.MaxNodes
@@ -100,11 +103,11 @@ func (t *Transport) release(c *conn) {
 }
 
 // ClientConnections returns how many connections from clients are open, and how many may be.
-func (t *Transport) ClientConnections() (open, limit int) {
+func (t *Transport) ClientConnections() message.ClientConnections {
 	a := &t.admissions
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.clients), t.cfg.Limits.Connections
+	return message.ClientConnections{Open: len(a.clients), Limit: t.cfg.Limits.Connections}
 }
 
 // maxQueuedReplies is the total size of the long replies that may wait in the queues of a node's clients.

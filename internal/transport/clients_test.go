@@ -81,8 +81,8 @@ func TestLongestIdleClientMakesSpace(t *testing.T) {
 				waiting.Connected(0), oldest.Connected(0), recent.Connected(0))
 		}
 		mustCall(t, oldest, 0, request(1, "")) // it notices nothing
-		if open, limit := node.ClientConnections(); open != limit {
-			t.Errorf("%d connections are open, want %d", open, limit)
+		if got := node.ClientConnections(); got.Open != got.Limit {
+			t.Errorf("%d connections are open, want %d", got.Open, got.Limit)
 		}
 	})
 }

@@ -280,19 +280,16 @@ func TestPacedConnectionToFrozenPeerIsClosed(t *testing.T) {
 }
 
 func TestMalformedPacingClosesTheConnection(t *testing.T) {
-	control := func(k kind, id uint64, payload []byte) []byte {
-		return (&frame{kind: k, src: message.NoNode, dst: message.NoNode, id: id, payload: payload}).append(nil)
-	}
-	ping := control(kindPing, 0, nil)
-	whole := control(kindRequest, 1, make([]byte, 100))
+	ping := controlFrame(kindPing, 0, nil)
+	whole := controlFrame(kindRequest, 1, make([]byte, 100))
 	for name, frames := range map[string]net.Buffers{
-		"a part before any ping":            {control(kindPart, 0, whole)},
-		"an urgent request before any ping": {control(kindUrgent, 1, nil)},
-		"a pong before any ping":            {control(kindPong, 0, nil)},
-		"a pong that answers nothing":       {ping, control(kindPong, 0, nil)},
-		"parts beyond their frame":          {ping, control(kindPart, 0, append(whole[:len(whole):len(whole)], 1))},
-		"a part inside a part":              {ping, control(kindPart, 0, control(kindPart, 0, whole))},
-		"a long frame between two parts":    {ping, control(kindPart, 1, whole[:50]), control(kindRequest, 2, make([]byte, minZeroCopy))},
+		"a part before any ping":            {controlFrame(kindPart, 0, whole)},
+		"an urgent request before any ping": {controlFrame(kindUrgent, 1, nil)},
+		"a pong before any ping":            {controlFrame(kindPong, 0, nil)},
+		"a pong that answers nothing":       {ping, controlFrame(kindPong, 0, nil)},
+		"parts beyond their frame":          {ping, controlFrame(kindPart, 0, append(whole[:len(whole):len(whole)], 1))},
+		"a part inside a part":              {ping, controlFrame(kindPart, 0, controlFrame(kindPart, 0, whole))},
+		"a long frame between two parts":    {ping, controlFrame(kindPart, 1, whole[:50]), controlFrame(kindRequest, 2, make([]byte, minZeroCopy))},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newNetwork(t, 1, nil, nil)

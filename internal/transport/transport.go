@@ -107,7 +107,7 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.Pending, 1<<16)
 	setDefault(&l.Proxied, 4096)
 	setDefault(&l.Handshakes, 256)
-	setDefault(&l.Connections, 4096)
+	setDefault(&l.Connections, MaxClientConnections)
 	setDefault(&l.HandshakeTimeout, 3*time.Second)
 	setDefault(&l.Dial, 3*time.Second)
 	setDefault(&l.WriteTimeout, 10*time.Second)

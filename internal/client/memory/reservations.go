@@ -149,7 +149,7 @@ func (rs *Reservations) renew(ctx context.Context) {
 		renewals := slices.Collect(maps.Keys(rs.renewals))
 		rs.mu.Unlock()
 
-		round, cancel := context.WithTimeout(ctx, renewInterval)
+		round, cancel := context.WithTimeout(rpc.Urgently(ctx), renewInterval)
 		// The next round makes up for a failure. If a reservation lapses, the commit reports it.
 		_ = wait.Each(renewals, func(r renewal) error {
 			return rs.mc.Unkeyed().SendTxnOp(round, r.company, message.LOOK, renewableTxn(r.client, 0))

@@ -45,7 +45,7 @@ func (in *intent) read(ctx context.Context, cl *Client) {
 type urgentKey struct{}
 
 // Urgently returns a context whose short requests overtake those that wait for a slow link. It is for renewals, which would
-// otherwise wait for a large transfer until their lock has expired.
+// otherwise wait for a large transfer until a lock or a reservation has expired.
 func Urgently(ctx context.Context) context.Context { return context.WithValue(ctx, urgentKey{}, true) }
 
 // commandFence returns the fence of the caller's command if it applies to the request, and otherwise nil. It does not apply to

@@ -28,6 +28,8 @@ func clusterLimits() area {
 	network := func(u *user, dot string) refusal { return u.up(u.file("net.dot", dot)) }
 	return area{name: "cluster", limits: []limit{
 		{what: "number of nodes, including removed nodes", source: "message MaxNodes", beyond: "exit status 3", onlyBeyond: true, try: flag("-n")},
+		{what: "connections of Go clients and shells to one node; at most half of its limit on open files", source: "internal/transport MaxClientConnections",
+			beyond: "the longest idle one is closed; if none is idle, `busy`", provedBy: "internal/transport TestLongestIdleClientMakesSpace"},
 		{what: "number of companies", source: "message MaxCompany", beyond: notStarted, onlyBeyond: true, try: flag("--companies")},
 		{what: "blocks preallocated by `--runs`", source: "message MaxRun", beyond: notStarted, try: flag("--runs")},
 		{what: "capacity of a company", source: "internal/core/cluster/ring MaxCapacity+message.PageSize", unit: inBytes,

@@ -79,6 +79,7 @@ func Evaluate(v View) Report {
 	ev.setKillCosts()
 	ev.distances()
 	ev.slowDisks()
+	ev.connections()
 
 	wants := ev.registers()
 	ev.placement()

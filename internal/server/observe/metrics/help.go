@@ -147,10 +147,12 @@ var Help = map[string]string{
 	"dmalloc_transport_connections_open":      "Open connections to nodes and clients.",
 
 	"dmalloc_transport_connections_closed_total":            "Connections closed.",
+	"dmalloc_transport_connections_idle_closed_total":       "Idle connections of clients that were closed to make space for new ones.",
 	"dmalloc_transport_connections_opened_total":            "Connections opened, both inbound and outbound.",
 	"dmalloc_transport_connections_slow_closed_total":       "Connections closed because the peer stopped reading or sending.",
 	"dmalloc_transport_dials_failed_total":                  "Failed attempts to connect to other nodes.",
 	"dmalloc_transport_dials_total":                         "Attempts to connect to other nodes.",
+	"dmalloc_transport_frames_abandoned_total":              "Replies dropped from the queue of a slow connection, because the client had stopped waiting.",
 	"dmalloc_transport_frames_in_total":                     "Messages received from nodes and clients.",
 	"dmalloc_transport_frames_lost_by_fault_total":          "Messages dropped by an injected link fault.",
 	"dmalloc_transport_frames_malformed_total":              "Messages that violated the protocol and caused the connection to be closed.",
