@@ -99,6 +99,17 @@ def test_transfers_run_together_on_a_fast_link(line, clock):
         start(line, LARGE)
 
 
+def test_a_link_is_full_only_while_it_is_slow_and_moving(line, clock):
+    for _ in range(4):
+        start(line, LARGE)
+    line.delivered(MEGABIT // 2)
+    assert line.link.is_full()
+    clock.advance(2)
+    assert not line.link.is_full(), "a silent node would get more time"
+    line.delivered(100 * MEGABIT)
+    assert not line.link.is_full()
+
+
 def test_all_transfers_start_once_the_line_is_silent(line, clock):
     for _ in range(40):
         line.turns.append(_link.Turn(line, _link.Size(LARGE)))
@@ -149,6 +160,15 @@ def test_only_transfers_wait_for_a_busy_link(proxied, proxy, crowd, name):
     assert not proxy.requests
     notes["k"] = b"new"
     assert notes["k"] == b"new"
+
+
+def test_an_attempt_has_more_time_on_a_full_link(proxied, proxy, monkeypatch):
+    urgent = proxied._transport.urgent(30)
+    urgent.request("GET", "/v1/names")
+    monkeypatch.setattr(_link.Link, "is_full", lambda link: True)
+    urgent.request("GET", "/v1/names")
+    limits = [request.target.partition("timeout=")[2] for request in proxy.requests if "names" in request.target]
+    assert limits == [_transport._node_timeout(10), _transport._node_timeout(20)]
 
 
 @pytest.fixture

@@ -46,6 +46,10 @@ class Link:
     def note_round_trip(self, seconds: float) -> None:
         self.period = min(self.period, _QUEUE_TIME + seconds)
 
+    def is_full(self) -> bool:
+        """Report whether the link is so slow that the smallest windows of its transfers make a long queue."""
+        return self.outbound.is_full() or self.inbound.is_full()
+
 
 @functools.lru_cache(maxsize=256)
 def link_to(host: str) -> Link:
@@ -147,6 +151,9 @@ class Line:
         """Return the factor by which an average over two periods lags behind a link that is speeding up."""
         factor = self._recent.rate() / max(self._average.rate(), 1)
         return min(max(factor, 1), 2)
+
+    def is_full(self) -> bool:
+        return len(self.turns) >= _MIN_SLOTS and 0 < self._recent.rate() < _MIN_SLOTS * _SLOT
 
     def has_room(self, turn: Turn) -> bool:
         """Report whether the transfers before this one leave room for it.

@@ -133,6 +133,8 @@ class Transport:
 
     def learn_nodes(self, node: Endpoint, timeout: float, cancel: Flag | None) -> None:
         """Ask a node for the cluster's nodes, unless it was asked recently. After a failure, the old list stays."""
+        if link_to(node.host).is_full():  # the request would time out, and cost the caller an open connection
+            return
         if not self.pool.should_ask(node):
             return
         with suppress(OSError, errors.Error):
@@ -241,6 +243,8 @@ class Transport:
         deadline = begin + wait + self.timeout
         # A hung node must leave time for another one.
         limit = min(self.attempt_timeout, self.timeout / (1 if only else min(self.pool.size, 3)))
+        if link_to(node.host).is_full():  # the host is alive, and a retry would wait in the same queue
+            limit *= 2
         failures: dict[Endpoint, errors.Error] = {}
         attempts, in_doubt = 0, False
         while True:
