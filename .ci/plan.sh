@@ -19,7 +19,7 @@ always_background=(scripts c python alerts vet staticcheck crossvet)
 defer foreground program          8     170
 defer foreground long             3     150
 defer foreground pytest           3     170
-defer foreground scenarios        2     150
+defer foreground scenarios        3     150
 defer foreground race             4     180
 defer foreground race-long        1     130
 defer foreground planted          2     150

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,11 +15,13 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"dmalloc/client"
 	"dmalloc/internal/core/documents/document"
+	"dmalloc/message"
 )
 
 // A program uses one client library on a stage. From its start, it watches the news, and holds the lock that has its name.
@@ -26,9 +29,19 @@ type program interface {
 	name() string
 	// beginChange starts a change that writes a value of this size, and that would be noticed if it were applied twice.
 	beginChange(size int)
+	// beginLoad starts the threads of a load.
+	beginLoad(load)
 	// applied reads from the cluster how many of those changes it has applied.
 	applied(context.Context, *client.Heap) (int, error)
 	report() programReport
+}
+
+// A load is a number of threads, each of which transfers its own part of loadBlock.
+type load struct {
+	Writers, Readers int
+	Size             int           // of each request
+	Rounds           int           // requests of each thread
+	Timeout          time.Duration // after which a request is abandoned; if it is 0, every request must succeed
 }
 
 // programReport is what a program knows.
@@ -37,6 +50,7 @@ type programReport struct {
 	Held    bool                   // it has not lost its lock
 	Watches map[string]watchReport // by what they watch
 	Changes int                    // that it has completed
+	Busy    int                    // threads of its load that have not ended
 	Error   string                 // of a call or a watch
 }
 
@@ -171,6 +185,45 @@ func (p *goClientProgram) beginChange(size int) {
 	})
 }
 
+func (p *goClientProgram) beginLoad(l load) {
+	block, err := p.stage.observer.Named(p.stage.t.Context(), loadBlock)
+	p.stage.check(err)
+
+	p.update(func(r *programReport) { r.Busy = l.Writers + l.Readers })
+	for thread := range l.Writers + l.Readers {
+		part := block + message.Addr(thread*l.Size)
+		p.spawn(func(ctx context.Context) error {
+			for range l.Rounds {
+				if err := p.transfer(ctx, l, part, thread < l.Writers); err != nil {
+					return err
+				}
+			}
+			p.update(func(r *programReport) { r.Busy-- })
+			return nil
+		})
+	}
+}
+
+// transfer makes one request of a load. It is no error to abandon it.
+func (p *goClientProgram) transfer(ctx context.Context, l load, part message.Addr, writes bool) (err error) {
+	if l.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, l.Timeout)
+		defer cancel()
+	}
+
+	data := bytes.Repeat([]byte("l"), l.Size)
+	if writes {
+		_, err = p.conn.WriteAt(ctx, data, part)
+	} else {
+		err = p.conn.ReadAt(ctx, data, part)
+	}
+	if l.Timeout > 0 {
+		return nil
+	}
+	return err
+}
+
 func (p *goClientProgram) report() programReport {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -206,6 +259,11 @@ func (p *pythonProgram) beginChange(size int) {
 	p.stage.check(err)
 }
 
+func (p *pythonProgram) beginLoad(l load) {
+	_, err := fmt.Fprintln(p.commands, "load", l.Writers, l.Readers, l.Size, l.Rounds, l.Timeout.Seconds())
+	p.stage.check(err)
+}
+
 func (p *pythonProgram) report() (r programReport) {
 	_, err := fmt.Fprintln(p.commands, "report")
 	p.stage.check(err)
@@ -235,6 +293,9 @@ func startPageProgram(s *stage) program {
 func (p pageProgram) name() string          { return "javascript" }
 func (p pageProgram) beginChange(size int)  { eval[string](p.tab, fmt.Sprintf("beginChange(%d)", size)) }
 func (p pageProgram) report() programReport { return eval[programReport](p.tab, "report()") }
+
+// beginLoad does nothing, because /client.js has no blocks, and a page cannot abandon an edit.
+func (p pageProgram) beginLoad(load) {}
 
 func (p pageProgram) applied(ctx context.Context, h *client.Heap) (int, error) {
 	d, _, err := h.Document(ctx, "pages/changes")

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,6 +27,16 @@ const (
 	newsDocument = "pages/news"
 	countsTable  = "counts" // has a counter under the name of each program
 	valuesTable  = "values" // has the last value that each program has written
+	loadBlock    = "load"   // is what a load reads and writes
+)
+
+// loadBlockSize has room for the threads of any load.
+const loadBlockSize = 4_000_000
+
+// The bytes that the router's queue holds. At 1 Mbit/s, they take 0.2 s and 12 s.
+const (
+	shortQueue = 29_000
+	longQueue  = 1_500_000 // Linux's default of 1,000 packets
 )
 
 // The ports of every node. A balancer has others, so that no client takes it for a node.
@@ -42,17 +53,30 @@ type stage struct {
 	programs []program
 	observer *client.Conn // runs on the last node's server, so that the programs' link does not affect it
 
-	publicURL         string      // of the browser's balancer, if there is one
-	spreadConnections atomic.Bool // the balancers use all nodes in turn, and not only node 0
+	publicURL         string       // of the browser's balancer, if there is one
+	spreadConnections atomic.Bool  // the balancers use all nodes in turn, and not only node 0
+	stalls            atomic.Int64 // the balancers forward only on connections that they have accepted since this last changed
 }
 
-// addUplink puts a link between the test process and the site's bridge, which throttle can slow down in both directions.
-func (s *site) addUplink() {
-	s.sh(`ip link add uplink type veth peer name downlink
+// addRouter puts a router between the test process and the site's bridge, which throttle can slow down in both directions. A queue
+// on the sender's own machine would not do, because the kernel keeps that one short.
+//
+// Both directions use CUBIC, whatever this machine's default is. It is Linux's default, and unlike BBR it fills any queue.
+func (s *site) addRouter() {
+	s.sh(`ip netns add router
+		ip netns exec router sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'
+		ip link add uplink type veth peer name programs netns router
+		ip link add downlink type veth peer name nodes netns router
 		ip link set downlink master br0 up
+		ip -n router address add 10.78.0.2/24 dev nodes
+		ip -n router address add 10.78.0.2 peer 10.78.0.1 dev programs
+		ip -n router link set nodes up
+		ip -n router link set programs up
+
 		ip address del 10.78.0.1/24 dev br0
-		ip address add 10.78.0.1/24 dev uplink
-		ip link set uplink up`)
+		ip address add 10.78.0.1 peer 10.78.0.2 dev uplink
+		ip link set uplink up
+		ip route add 10.78.0.0/24 via 10.78.0.2 congctl cubic`)
 }
 
 // newStage starts a cluster, which lasts as long as t. A site can have several stages, one after the other.
@@ -66,6 +90,7 @@ func newStage(t *testing.T, where *site, c scenario) *stage {
 	for i := range c.zones {
 		v := s.newServer(fmt.Sprint("node", i))
 		v.install("/usr/local/bin/dmalloc")
+		s.sh("ip -n $1 route add 10.78.0.1 via 10.78.0.2 congctl cubic", v.link)
 		s.nodes = append(s.nodes, v)
 		all = append(all, i)
 	}
@@ -78,7 +103,7 @@ func newStage(t *testing.T, where *site, c scenario) *stage {
 	last := s.nodes[len(s.nodes)-1]
 	s.output(last.command("dmalloc", "status", "--connect", last.ip+":"+stageMessagePort, "--wait", "90s"))
 	s.shell("kv table news text text; kv table values text text; kv table counts text int; ns add pages")
-	s.shell("lead all 0")
+	s.shell(fmt.Sprintf("m %d as %s; lead all 0", loadBlockSize, loadBlock))
 
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		return dialFrom(last.link)(ctx, "tcp", address)
@@ -146,9 +171,9 @@ func (s *stage) kill(nodes ...int) {
 // powerOff makes the servers of nodes silent: they neither refuse nor close a connection.
 func (s *stage) powerOff(nodes ...int) {
 	for _, i := range nodes {
-		// Without a permanent entry, the kernel would soon report the server as unreachable, which it cannot do behind a router.
+		// Without a permanent entry, the router would soon report the server as unreachable, which many networks do not.
 		v := s.nodes[i]
-		s.sh(`ip neighbour replace $1 dev uplink nud permanent lladdr "$(ip netns exec $2 cat /sys/class/net/eth0/address)"`, v.ip, v.link)
+		s.sh("ip -n router neighbour replace $1 dev nodes nud permanent lladdr $2", v.ip, v.mac)
 	}
 	for _, i := range nodes {
 		s.nodes[i].connect(false)
@@ -168,11 +193,21 @@ func (s *stage) cutOff(nodes ...int) {
 	}
 }
 
-// throttle limits each direction of the link that the programs share, to a rate in the notation of tc.
-func (s *stage) throttle(rate string) {
-	s.sh(`for link in uplink downlink; do tc qdisc add dev $link root tbf rate $1 burst 4kb latency 200ms; done`, rate)
-	s.t.Cleanup(func() { s.sh(`for link in uplink downlink; do tc qdisc del dev $link root; done`) })
+// throttle limits each direction of the link that the programs share to 1 Mbit/s, with one queue for all connections.
+func (s *stage) throttle(queueBytes int) {
+	s.sh(`for link in programs nodes; do tc -n router qdisc add dev $link root tbf rate 1mbit burst 4kb limit $1; done`, fmt.Sprint(queueBytes))
+	s.t.Cleanup(func() { s.sh(`for link in programs nodes; do tc -n router qdisc del dev $link root; done`) })
 }
+
+// bytesSent returns how much the router has passed on from the programs to the nodes, including the headers of packets.
+func (s *stage) bytesSent() int {
+	count, err := strconv.Atoi(strings.TrimSpace(s.sh("ip netns exec router cat /sys/class/net/nodes/statistics/tx_bytes")))
+	s.check(err)
+	return count
+}
+
+// stallConnections makes the balancers stop forwarding on their open connections, without closing them. New ones work.
+func (s *stage) stallConnections() { s.stalls.Add(1) }
 
 // balancer starts a TCP load balancer for a port of the nodes, and returns its address. It has no health checks: a node that is cut
 // off would pass them, and it takes them some time to notice one that is silent.
@@ -197,15 +232,17 @@ func (s *stage) balancer(port string) string {
 			if s.spreadConnections.Load() {
 				turn++
 			}
-			tasks.Go(func() { forwardConnection(ctx, front, node) })
+			tasks.Go(func() { s.forwardConnection(ctx, front, node) })
 		}
 	})
 	return listener.Addr().String()
 }
 
 // forwardConnection joins a connection to a new one to an address, until either of them or ctx ends.
-func forwardConnection(ctx context.Context, front net.Conn, address string) {
+func (s *stage) forwardConnection(ctx context.Context, front net.Conn, address string) {
 	defer front.Close()
+	stalls := s.stalls.Load()
+	stalled := func() bool { return s.stalls.Load() != stalls }
 	back, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return
@@ -216,14 +253,29 @@ func forwardConnection(ctx context.Context, front net.Conn, address string) {
 	var directions sync.WaitGroup
 	for from, to := range map[net.Conn]net.Conn{front: back, back: front} {
 		directions.Go(func() {
-			_, _ = io.Copy(to, from) // the peers notice any failure
-			end()
+			_, _ = io.Copy(stallingWriter{to, stalled}, from) // the peers notice any failure
+			if !stalled() {
+				end()
+			}
 		})
 	}
 	<-ctx.Done()
 	_ = front.Close()
 	_ = back.Close()
 	directions.Wait()
+}
+
+// stallingWriter passes nothing on once it has stalled.
+type stallingWriter struct {
+	to      io.Writer
+	stalled func() bool
+}
+
+func (w stallingWriter) Write(p []byte) (int, error) {
+	if w.stalled() {
+		return 0, io.ErrNoProgress
+	}
+	return w.to.Write(p)
 }
 
 // publish sets the key and the document that the programs watch to a text of this size.
@@ -270,6 +322,12 @@ func (s *stage) report(p program) programReport {
 func (s *stage) beginChanges(size int) {
 	for _, p := range s.programs {
 		p.beginChange(size)
+	}
+}
+
+func (s *stage) beginLoads(l load) {
+	for _, p := range s.programs {
+		p.beginLoad(l)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // A scenario is a failure that every client must handle in the same way. The Go client, the Python package and /client.js each run
@@ -14,11 +15,13 @@ import (
 //   - The program keeps its lock, unless the failure lasts until a repair.
 //   - Its watches report an outage, end with no error, and deliver a change that was made after the failure.
 //   - Its own change succeeds, and is applied once.
+//   - If the failure is a load of its own, it sends no byte twice, and none that it has abandoned.
 type scenario struct {
 	name     string
 	zones    string // has a letter for each node, which names its zone
 	balanced bool   // the programs reach only a TCP load balancer
 	size     int    // of the values that are written and watched, if they must be large
+	maxSent  int    // bytes that the programs may send once fail has returned, if there is a limit
 
 	// fail injects the failure. At that time, the programs use node 0, which also leads the companies that it owns.
 	fail func(*stage)
@@ -86,7 +89,41 @@ var scenarios = []scenario{
 		name:  "link is slow",
 		zones: "abc",
 		size:  500_000,
-		fail:  func(s *stage) { s.throttle("1mbit") },
+		fail:  func(s *stage) { s.throttle(shortQueue) },
+	},
+	{
+		name:     "open connections stall at balancer",
+		zones:    "abc",
+		balanced: true,
+		fail:     func(s *stage) { s.stallConnections() },
+	},
+	{
+		name:    "large requests are abandoned",
+		zones:   "abc",
+		maxSent: 400_000,
+		fail: func(s *stage) {
+			s.throttle(shortQueue)
+			s.beginLoads(load{Writers: 8, Size: 200_000, Rounds: 2, Timeout: time.Second})
+			s.awaitAll("the end of the load", isIdle)
+		},
+	},
+	{
+		name:    "own transfers fill the router",
+		zones:   "abc",
+		maxSent: 3_500_000,
+		fail: func(s *stage) {
+			s.throttle(longQueue)
+			s.beginLoads(load{Writers: 1, Readers: 1, Size: 1_200_000, Rounds: 1})
+		},
+	},
+	{
+		name:    "own threads fill the router",
+		zones:   "abc",
+		maxSent: 2_500_000,
+		fail: func(s *stage) {
+			s.throttle(longQueue)
+			s.beginLoads(load{Writers: 8, Readers: 8, Size: 100_000, Rounds: 1})
+		},
 	},
 }
 
@@ -94,7 +131,7 @@ func TestClientScenarios(t *testing.T) {
 	for _, c := range scenarios {
 		t.Run(c.name, func(t *testing.T) {
 			inSite(t, func(s *site) {
-				s.addUplink()
+				s.addRouter()
 				c.play(newStage(t, s, c))
 			})
 		})
@@ -113,6 +150,7 @@ func (c scenario) play(s *stage) {
 
 	s.spreadConnections.Store(true)
 	c.fail(s)
+	sentBefore := s.bytesSent()
 
 	size := max(c.size, firstNews+1)
 	if c.repair != nil {
@@ -120,6 +158,7 @@ func (c scenario) play(s *stage) {
 		s.awaitAll("the effect of the failure", c.noticed)
 		c.repair(s)
 	} else {
+		s.awaitAll("the end of the load", isIdle)
 		s.awaitRenewals()
 		s.beginChanges(size)
 	}
@@ -131,6 +170,17 @@ func (c scenario) play(s *stage) {
 	if c.repair == nil {
 		s.awaitRenewals()
 	}
+	if sent := s.bytesSent() - sentBefore; c.maxSent > 0 && sent > c.maxSent {
+		s.t.Fatalf("the programs have sent %d bytes since the failure, want at most %d", sent, c.maxSent)
+	}
+}
+
+// isIdle is the condition that a program has no load, or has completed it.
+func isIdle(s *stage, p program) error {
+	if busy := s.report(p).Busy; busy > 0 {
+		return fmt.Errorf("%d of its threads are still transferring", busy)
+	}
+	return nil
 }
 
 // seesNews is the condition that all watches of a program are fresh, and have delivered the text of this size.

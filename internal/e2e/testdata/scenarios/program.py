@@ -1,5 +1,9 @@
-"""The program that uses the Python package in TestClientScenarios. Its commands are `report` and `change SIZE`."""
+"""The program that uses the Python package in TestClientScenarios.
 
+Its commands are `report`, `change SIZE` and `load WRITERS READERS SIZE ROUNDS TIMEOUT`.
+"""
+
+import contextlib
 import json
 import sys
 import threading
@@ -14,6 +18,7 @@ PATIENCE = 600  # seconds; a call must outlast any repair
 
 watches = {"key": {"Size": 0, "Fresh": True}, "document": {"Size": 0, "Fresh": True}}
 known: dict[str, Any] = {"HasLock": True, "Watches": watches, "Changes": 0, "Error": ""}
+busy: set[int] = set()  # the threads of the load that have not ended
 
 
 def connect(**options: Any) -> dmalloc.Heap:
@@ -53,6 +58,33 @@ def change(size: int) -> None:
     known["Changes"] += 1
 
 
+def look_up_block(timeout: float) -> dmalloc.Block:
+    """Return the block with a timeout for its requests. That may be too short for the lookup itself."""
+    while True:
+        with contextlib.suppress(dmalloc.Timeout):
+            return writer.with_timeout(timeout).block("load")
+
+
+def begin_load(writers: int, readers: int, size: int, rounds: int, timeout: float) -> None:
+    block = look_up_block(timeout or PATIENCE)
+
+    def transfer(thread: int) -> None:
+        for _ in range(rounds):
+            try:
+                if thread < writers:
+                    block.write(b"l" * size, thread * size)
+                else:
+                    block.read(thread * size, size)
+            except (dmalloc.Timeout, dmalloc.OutcomeUnknown):
+                if not timeout:
+                    raise
+        busy.remove(thread)
+
+    for thread in range(writers + readers):
+        busy.add(thread)
+        spawn(transfer, thread)
+
+
 writer = connect(timeout=PATIENCE)
 counts, values = writer.table("counts"), writer.table("values")
 lock = connect().lock(NAME).acquire()
@@ -62,5 +94,7 @@ for line in sys.stdin:
     command, *words = line.split()
     if command == "change":
         spawn(change, int(words[0]))
+    elif command == "load":
+        begin_load(int(words[0]), int(words[1]), int(words[2]), int(words[3]), float(words[4]))
     else:
-        print(json.dumps({**known, "Held": lock.held}), flush=True)
+        print(json.dumps({**known, "Held": lock.held, "Busy": len(busy)}), flush=True)
