@@ -324,7 +324,8 @@
 //	14  Retry        the node does not know the outcome; resend the request. With an index, the outcome is known: section 16
 //	16  Elsewhere    nothing was done; follow the redirect in blocks: section 5
 //	17  Leased       nothing was done; the request conflicts with the leases in data (JSON). Resend it
-//	18  Busy         nothing was done; a queue is full. Resend the request after a short delay
+//	18  Busy         nothing was done; a queue is full. Resend the request after a short delay. Size 1: the node is
+//	                 overloaded, so have fewer requests in flight
 //	9   Unavailable  nothing was done; the node cannot serve it now. Ask another owner, or retry after a short delay
 //
 // All other codes are final:

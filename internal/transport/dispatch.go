@@ -222,6 +222,7 @@ func (x *inboundRequest) reply(a *message.Message) {
 		c.t.count(requestsRefused)
 		own = *message.New(message.OK)
 		own.Status = message.Busy
+		message.Set(&own, message.BusyReply{Overloaded: true})
 		own.Text = fmt.Sprintf(
 			"node %s has too many unread replies for this connection; read them before sending more requests", c.t.cfg.Self)
 	default:
@@ -246,6 +247,9 @@ func (c *conn) refuseRequest(f *frame, code message.Code, text string) {
 	refusal := message.New(message.OK)
 	refusal.Status = code
 	refusal.Text = text
+	if code == message.Busy { // the node has no memory for the request
+		message.Set(refusal, message.BusyReply{Overloaded: true})
+	}
 	x := inboundRequest{c: c, id: f.id, src: f.src, from: message.NoNode}
 	c.use.requests.Add(1)
 	x.reply(refusal)

@@ -2,6 +2,7 @@ package company
 
 import (
 	"cmp"
+	"strings"
 
 	"dmalloc/message"
 )
@@ -70,10 +71,18 @@ func (c *Company) checkBudget(e *entry, items []message.Item) (uint64, *Result) 
 	// The test counts only earlier requests, so the first request of an entry always proceeds. A configured threshold, if there
 	// is one, replaces maxEntryWork.
 	if c.usage().work >= cmp.Or(uint64(c.thresholds.EntryWorkBytes), maxEntryWork) {
-		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was changed; try again", c.cfg.ID)
+		r := refuse(message.Busy, "company %s "+overBudget, c.cfg.ID)
 		return 0, &r
 	}
 	return work, nil
+}
+
+// overBudget ends the text of the refusal of BUDGET1.
+const overBudget = "is busy with other large edits or transactions; nothing was changed; try again"
+
+// IsOverBudget reports whether a request was refused only because others had used up the work budget of its entry.
+func (r *Result) IsOverBudget() bool {
+	return r.Code == message.Busy && strings.HasSuffix(r.Text, overBudget)
 }
 
 // workOf estimates the work that items cause beyond their own length.

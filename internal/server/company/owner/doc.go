@@ -66,7 +66,7 @@
 //	OWNER2  Only a replica that believes it is the leader proposes or reads. The others reply NotLeader and name the leader.
 //	OWNER3  If this replica cannot know the outcome of an entry, it replies Retry to the entry's requests. A retry with the
 //	    same sequence number learns the outcome, and the request is executed only once.
-//	OWNER4  Every queue is bounded. A request that finds its queue full gets Busy and has no effect.
+//	OWNER4  Every queue is bounded, also in time. A request that finds its queue full or behind gets Busy and has no effect.
 //	OWNER5  When a disk fails, the node exits with one line that names the disk, the failed operation and the remedy.
 //	    Data that did not reach the disk is never acknowledged.
 //	OWNER6  A starting node syncs the files that it reads before it relies on them. After a kill, their contents may be

@@ -15,6 +15,9 @@ const (
 	maxQueued      = 16384    // messages
 	maxQueuedBytes = 64 << 20 // bytes, as queuedSize counts them
 	maxQueuedAll   = 96 << 20 // bytes in all queues of a node
+
+	// maxQueueDelay limits a queue in time, because the limits above can amount to minutes of work, for which no client waits.
+	maxQueueDelay = 200 * time.Millisecond
 )
 
 // maxLongReads limits the long reads in a batch. The short reads that arrive meanwhile wait only for these, and overtake the others.
@@ -73,6 +76,8 @@ type queue struct {
 	closed       bool
 	nodeBytes    *atomic.Int64 // the sum of bytes over all queues of the node, which share this counter
 
+	confirmTime func() time.Duration // for reads, the round trip to a majority; nil for writes
+
 	// For pipelining, which is off if roundTrip is nil:
 	roundTrip     func() time.Duration // to a majority
 	addWorker     func()               // starts a worker in addition to the first proposalWorkers
@@ -106,12 +111,15 @@ func (q *queue) onDelayElapsed() {
 	q.signalIfDue()
 }
 
-// put queues a request. It returns false if the queue is full or closed.
+// put queues a request. It returns false if the queue is full, behind or closed.
 func (q *queue) put(r request) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	size := queuedSize(r.m)
 	if q.closed || len(q.items) >= maxQueued || q.bytes+size > maxQueuedBytes {
+		return false
+	}
+	if r.m.Sheddable() && q.isBehind(r) {
 		return false
 	}
 	total := q.nodeBytes.Add(int64(size))
@@ -135,6 +143,33 @@ func (q *queue) put(r request) bool {
 	return true
 }
 
+// isBehind reports whether r would wait behind more requests than the workers can serve soon. q.mu is held.
+func (q *queue) isBehind(r request) bool {
+	firstLongRead := len(q.items) - q.longReads
+	alike := q.items[:firstLongRead]
+	if isLongRead(r.m) {
+		alike = q.items[firstLongRead:]
+	}
+	if len(alike) == 0 || q.held || q.paused {
+		return false
+	}
+	waited := r.at.Sub(alike[0].at)
+	if waited <= maxQueueDelay {
+		return false
+	}
+
+	// A slow network or disk makes requests wait too, without any excess of work.
+	if isReadQueue := q.confirmTime != nil; isReadQueue {
+		return waited > maxQueueDelay+2*q.confirmTime()
+	}
+	return q.fillsEntry()
+}
+
+// fillsEntry reports whether the queued requests are enough for a Raft entry of the largest size. q.mu is held.
+func (q *queue) fillsEntry() bool {
+	return q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages
+}
+
 // due reports whether a worker may take the queued requests. It tests the modes in the order of the table above. q.mu is held.
 func (q *queue) due() bool {
 	if q.paused || q.gathering > 0 || len(q.items) == 0 {
@@ -151,8 +186,7 @@ func (q *queue) due() bool {
 		return false
 	}
 
-	fillsEntry := q.bytes >= message.MaxBatch || len(q.items) >= message.MaxMessages
-	if q.urgent || fillsEntry {
+	if q.urgent || q.fillsEntry() {
 		return true
 	}
 	return q.policy.due(len(q.items), q.bytes, q.inFlight, q.delayElapsed)

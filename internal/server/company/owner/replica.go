@@ -127,6 +127,7 @@ func newReplica(h *Host, assignment Assignment, m *machine) *Replica {
 	m.onWithdrawal = r.onWithdrawal
 	m.noteDeadline() // an initial state serves reads before it has applied an entry
 
+	r.reads.confirmTime = h.scheduler.roundTrip
 	r.writes.roundTrip = h.scheduler.roundTrip
 	r.writes.addWorker = r.startProposer
 	r.writes.inFlightBytes = &r.inFlightBytes
@@ -248,7 +249,9 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 	if q.nodeBytes.Load()+int64(queuedSize(m)) > maxQueuedAll {
 		full = "the queues of all companies on this node are full"
 	}
-	reply(m.Answer(message.Busy, full+"; nothing was changed; try again"))
+	a := m.Answer(message.Busy, full+"; nothing was changed; try again")
+	message.Set(a, message.BusyReply{Overloaded: true})
+	reply(a)
 }
 
 // NotLeader returns a NotLeader reply to m, which names the leader if it is known.
@@ -382,6 +385,9 @@ func (r *Replica) replyToBatch(l *leadership, batch []request, results []company
 		spare = spare[1:]
 		results[i].AnswerTo(a, q.m)
 		a.Term = l.term
+		if results[i].IsOverBudget() {
+			message.Set(a, message.BusyReply{Overloaded: true})
+		}
 		r.host.observeEntry(q.at, begin, end)
 
 		if r.needsAllAcks(q.m, &results[i]) {
