@@ -2,15 +2,16 @@ package integration_test
 
 import (
 	"context"
+	"net"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
-	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
@@ -65,6 +66,25 @@ func TestClientReplacesStalledConnections(t *testing.T) {
 	}
 }
 
+// clientHello returns the first bytes that a client sends. Thousands of whole clients would take a gigabyte.
+func clientHello(t *testing.T) []byte {
+	near, far := net.Pipe()
+	hello := make([]byte, 100)
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		n, _ := far.Read(hello)
+		hello = hello[:n]
+		_ = far.Close()
+	})
+
+	o := client.Options{Dial: func(context.Context, string) (net.Conn, error) { return near, nil }}
+	if _, err := client.DialWith(t.Context(), "127.0.0.1:1", o); err == nil {
+		t.Fatal("the client has connected to a pipe")
+	}
+	reader.Wait()
+	return hello
+}
+
 // A program leaks connections to both remaining nodes while the third is down.
 func TestLeakedConnectionsKeepNobodyOut(t *testing.T) {
 	slow.Thorough(t)
@@ -72,14 +92,13 @@ func TestLeakedConnectionsKeepNobodyOut(t *testing.T) {
 		c := testcluster.Start(t, testcluster.Config{Nodes: 3})
 		c.Kill(2)
 
-		leaker := c.Network.NewHost()
-		peers := map[message.NodeID]transport.Peer{0: {Address: c.Address(0)}, 1: {Address: c.Address(1)}}
+		leaker, hello := c.Network.NewHost(), clientHello(t)
 		for range c.Any().Status().Clients.Limit + 100 {
-			leaked := testcluster.Must[*transport.Transport](t)(transport.New(transport.Config{Self: message.NoNode, Dial: leaker.Dial}))
-			defer leaked.Close()
-			leaked.SetPeers(peers)
-			for to := range peers {
-				testcluster.Must[*message.Message](t)(leaked.Call(t.Context(), to, message.New(message.TEST), nil))
+			for id := range message.NodeID(2) {
+				leaked := testcluster.Must[net.Conn](t)(leaker.Dial(t.Context(), c.Address(id)))
+				defer leaked.Close()
+				testcluster.Must[int](t)(leaked.Write(hello))
+				testcluster.Must[int](t)(leaked.Read(make([]byte, 100)))
 			}
 		}
 
@@ -88,7 +107,7 @@ func TestLeakedConnectionsKeepNobodyOut(t *testing.T) {
 		testcluster.Must[message.Allocation](t)(newcomer.Malloc(t.Context(), 8))
 		report, err := newcomer.Status(t.Context())
 		check(t, err)
-		warns := func(warning string) bool { return strings.Contains(warning, "connections to nodes 0, 1") }
+		warns := func(warning string) bool { return strings.Contains(warning, "connections to nodes 0,1") }
 		if !slices.ContainsFunc(report.Warnings, warns) {
 			t.Errorf("status warns of %q, want the connections of nodes 0 and 1", report.Warnings)
 		}
