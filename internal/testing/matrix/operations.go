@@ -185,6 +185,7 @@ func rareOperations() []Operation {
 		{Name: "slow disks", perform: outage(slowDisks), nodes: 3, family: resources},
 		{Name: "slow network", perform: outage(slowNetwork), nodes: 3, family: outages},
 		{Name: "slow client", perform: slowClient, family: resources},
+		{Name: "overload", perform: overload, family: resources},
 		{Name: "large transfers", perform: largeTransfers, family: resources},
 		{Name: "idle", perform: idle, family: resources},
 		{Name: "abandoned upload and transaction", perform: abandonUploadAndTransaction, family: resources},

@@ -34,20 +34,25 @@ func (w world) clientOptions(c *testcluster.Cluster, dice *rand.Rand) client.Opt
 	return o
 }
 
-// slowClient has a client behind a slow link write a few seconds' worth of data, and read it back. It must not flood the link.
-func slowClient(r *run) {
-	link := drawLink(r.dice)
-	host := r.Network.NewHostBehind(link)
+// dialBehind connects a client from a new host behind a link.
+func (r *run) dialBehind(link memnet.Link) (conn *client.Conn, host *memnet.Host) {
+	host = r.Network.NewHostBehind(link)
 	o := r.Options()
 	o.Dial = host.Dial
-	r.fault("a client is behind the link %+v", link)
-	r.calm() // ends the background faults, because a lost reply justifies a copy
-
-	var conn *client.Conn
 	r.await("connect over the slow link", func(ctx context.Context) (err error) {
 		conn, err = client.DialWith(ctx, r.Address(r.running()[0]), o)
 		return err
 	})
+	return conn, host
+}
+
+// slowClient has a client behind a slow link write a few seconds' worth of data, and read it back. It must not flood the link.
+func slowClient(r *run) {
+	link := drawLink(r.dice)
+	r.fault("a client is behind the link %+v", link)
+	r.calm() // ends the background faults, because a lost reply justifies a copy
+
+	conn, host := r.dialBehind(link)
 	defer conn.Close()
 
 	data := make([]byte, min(3*link.Bandwidth, 2<<20))
