@@ -131,7 +131,12 @@ func drawWorld(dice *rand.Rand) world {
 // those with many requirements would hardly ever run.
 func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 	suitsAnyCluster := func(op Operation) bool { return op.nodes == 0 && op.fits == nil }
-	w.madeFor = oneOf(dice, slices.DeleteFunc(Operations(), suitsAnyCluster)...)
+	demanding := slices.DeleteFunc(Operations(), suitsAnyCluster)
+	w.madeFor = oneOf(dice, demanding...)
+	for w.madeFor.family == fixedOnly { // it suits no sequence
+		w.madeFor = oneOf(dice, demanding...)
+	}
+
 	for {
 		w.nodes = oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7)
 		w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
