@@ -9,6 +9,7 @@ import sys
 
 import pytest
 
+import dmalloc
 from dmalloc import _http, _sockets
 from dmalloc._config import Endpoint
 from harness import PATIENCE
@@ -107,6 +108,15 @@ def test_a_large_block_crosses_the_link_once(distant, link, rng):
     assert SIZE < link.sent < 1.05 * SIZE
     assert SIZE < link.received < 1.05 * SIZE
     block.free()
+
+
+def test_a_timeout_during_a_transfer_blames_the_link(distant, direct, link):
+    block = direct.malloc(SIZE)
+    hurried = distant.with_timeout(SIZE / RATE / 2).block(block.address)
+    with pytest.raises(dmalloc.Timeout, match="still crossing the link.*raise timeout"):
+        hurried.read()
+    with pytest.raises(dmalloc.OutcomeUnknown, match="still crossing the link.*raise timeout"):
+        hurried.write(bytes(SIZE))
 
 
 @pytest.mark.parametrize("method, body", [("GET", b""), ("PUT", bytes(SIZE))], ids=["response", "request"])

@@ -111,7 +111,7 @@ class Window:
         self._meter.add(count)
         self._line.delivered(count)
         if self._turn is not None:
-            self._line.moved = now
+            self._line.moved = self._turn.moved = now
 
     @property
     def is_transfer(self) -> bool:
@@ -120,6 +120,7 @@ class Window:
     def end(self) -> None:
         """Let the next transfer start, although the request may wait much longer for its response."""
         if self._turn is not None:
+            self._turn.moved = -math.inf
             self._turn.leave()
 
     def size(self) -> int:
@@ -199,6 +200,7 @@ class Turn:
     def __init__(self, line: Line, size: Size) -> None:
         self._line = line
         self.size = size
+        self.moved = -math.inf  # when its bytes last moved, unless all have arrived
 
     def wait(self, deadline: float, patience: float, sleep: Callable[[float], None]) -> None:
         """Join the end of the line, and wait until the transfer may start.

@@ -290,6 +290,9 @@ class Transport:
                 if in_doubt and error.code in INCONCLUSIVE:
                     raise _unknown(what, str(error)) from error
                 raise error
+            lately = deadline - min(self.attempt_timeout, self.timeout / 2)
+            if turn is not None and time.monotonic() >= deadline and turn.moved > lately:
+                raise _too_slow(what, node, time.monotonic() - begin, in_doubt) from error
             timed_out = time.monotonic() - started >= 0.75 * limit
             if not only and not timed_out:
                 patience = limit if _wrong_peer(error) else _EXPLORE_WAIT  # such a peer gets no retry
@@ -504,6 +507,13 @@ def _crowded(what: str, node: Endpoint, elapsed: float, in_doubt: bool) -> error
     return errors.Timeout(
         f"{what} failed after {elapsed:.1f} s: {reason}; nothing was changed; transfer less at once, or raise timeout"
     )
+
+
+def _too_slow(what: str, node: Endpoint, elapsed: float, in_doubt: bool) -> errors.Error:
+    reason = f"its bytes were still crossing the link to {node}; transfer less at once, or raise timeout"
+    if in_doubt:
+        return _unknown(what, reason)
+    return errors.Timeout(f"{what} failed after {elapsed:.1f} s: {reason}")
 
 
 def _listed(nodes: list[Endpoint]) -> str:
