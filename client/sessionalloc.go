@@ -159,6 +159,7 @@ func (s *Session) assignNames(ctx context.Context) error {
 		if err != nil {
 			return message.Errorf(message.Aborted, "the transaction was aborted, because %s could not be allocated: %v", message.Quote(name), err)
 		}
+		wait.Renew(ctx, 0)
 	}
 	return nil
 }

@@ -1,6 +1,9 @@
 package integration_test
 
 import (
+	"context"
+	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -8,6 +11,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
+	"dmalloc/repl"
 )
 
 // wantExtents waits until the companies of node 0 have this many ranges in use, whether allocated or reserved.
@@ -133,5 +137,26 @@ func TestShellBoundsItsReservedBlocks(t *testing.T) {
 				t.Errorf("%s has not failed:\n%s", command, got)
 			}
 		}
+	})
+}
+
+// Each name takes several round trips, so that all of them take far longer than the shell's timeout.
+func TestShellCommitsManyNamedAllocations(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		const names = 60
+		c := startSlowCluster(t, 100*time.Millisecond)
+		lines := []string{"begin"}
+		for i := range names {
+			lines = append(lines, fmt.Sprint("m 8 as block", i))
+		}
+
+		var said shellBuffer
+		heap := c.Dial(0).Heap
+		o := repl.Options{Heap: heap, Commands: append(lines, "commit"), In: strings.NewReader(""), Out: io.Discard, Err: &said}
+		o.Begin = func(ctx context.Context) (repl.Transaction, error) { return heap.Begin(ctx) }
+		if status := repl.Run(t.Context(), o); status != repl.ExitOK {
+			t.Fatalf("the transaction failed, want it committed: %s", said.take())
+		}
+		ok(c.Heap().Named(t.Context(), fmt.Sprint("block", names-1)))(t)
 	})
 }

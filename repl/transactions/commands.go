@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"dmalloc/internal/core/plural"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -31,6 +32,7 @@ func transactionVerbs() []repl.Verb {
 			NoAbbreviation: true,
 			Forms:          []string{""},
 			Run:            commit,
+			Long:           true,
 			Effects:        []repl.Effect{repl.Provable},
 			Does:           "apply all changes since `begin` atomically",
 			More: "The commit fails and changes nothing if another client has modified data that the transaction read or, in " +
@@ -113,7 +115,9 @@ func commit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		open.Failed = ""
 	}
 
-	done, err := open.Transaction.Commit(c.Ctx)
+	ctx, cancel := wait.Step(c.Ctx) // it starts again with each name that the commit assigns
+	defer cancel()
+	done, err := open.Transaction.Commit(ctx)
 	if open.Transaction.Over() { // it has committed, or has certainly failed
 		s.LeaveTransaction()
 	} else if err != nil {
