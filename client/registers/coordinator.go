@@ -134,7 +134,8 @@ func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 				if final {
 					return got.a.Err() // resending cannot help
 				}
-				if r.brief && got.a.Status == message.Done && got.q.Kind == registers.Get && got.a.Size > message.ShortData {
+				foundValue := got.a.Status == message.Done && got.q.Kind == registers.Get
+				if r.brief && foundValue && got.a.Size > message.ShortData {
 					return longValueError(got.a.Size)
 				}
 			}

@@ -137,7 +137,9 @@ const (
 
 // examine finds out whether the node still answers through c. If it has not within the given time, examine probes it. If the probe
 // takes as long again, a connection from dial challenges c.
-func (o *dialer) examine(ctx context.Context, c *conn, patience time.Duration, dial func(context.Context) (*conn, error)) verdict {
+func (o *dialer) examine(
+	ctx context.Context, c *conn, patience time.Duration, dial func(context.Context) (*conn, error),
+) verdict {
 	t, node := o.link.t, o.link.node
 	since := time.Now().Add(-patience)
 	answered := func() bool { // a reply to any other request is as good as the probe's, and so is a part of one

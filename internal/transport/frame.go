@@ -205,7 +205,11 @@ func (k kind) expectsReply() bool { return k == kindRequest || k == kindProxied 
 
 // isReply reports whether such a frame answers another.
 func (k kind) isReply() bool {
-	return k == kindAlive || k == kindReply || k == kindRelayFailed || k == kindChunkAck || k == kindPong
+	switch k {
+	case kindAlive, kindReply, kindRelayFailed, kindChunkAck, kindPong:
+		return true
+	}
+	return false
 }
 
 // isNode reports whether n is a valid node ID. NoNode, which stands for a client, is not.

@@ -23,7 +23,9 @@ func renewableTxn(owner message.ClientID, seq uint64) message.Txn {
 }
 
 // reserve sends q to the first company that has the space for one block. owner and interactive are those of Reservations.
-func (mc *Client) reserve(ctx context.Context, q message.ReserveRequest, owner message.ClientID, interactive bool) (reservation, error) {
+func (mc *Client) reserve(
+	ctx context.Context, q message.ReserveRequest, owner message.ClientID, interactive bool,
+) (reservation, error) {
 	ctx = mc.fenceIfKeyed(ctx)
 	size := q.Size
 

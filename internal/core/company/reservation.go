@@ -112,7 +112,13 @@ func (c *Company) takeBlock(e *entry, x *message.Item, taken *takenReservations)
 		}
 	}
 
-	r := record{at: c.at(x.Address), state: message.Allocated, acks: reservation.acks, size: x.Size, serial: reservation.serial}
+	r := record{
+		at:     c.at(x.Address),
+		state:  message.Allocated,
+		acks:   reservation.acks,
+		size:   x.Size,
+		serial: reservation.serial,
+	}
 	if err := c.space.TakeAt(c.extentOf(r)); err != nil {
 		c.noteDefect("RESERVATION2: %v", err)
 		return r.acks

@@ -166,7 +166,9 @@ func (o *overload) closedLoop(ctx context.Context, clients int) Row {
 }
 
 // openLoop starts requests at a fixed rate until counted ends. It returns how many it has started while counted was open.
-func (o *overload) openLoop(ctx context.Context, perSecond float64, counted *window, requests *sync.WaitGroup) (offered int) {
+func (o *overload) openLoop(
+	ctx context.Context, perSecond float64, counted *window, requests *sync.WaitGroup,
+) (offered int) {
 	var outstanding atomic.Int64
 	begin := time.Now()
 	for handled := 0; time.Now().Before(counted.to) && wait.Sleep(ctx, time.Millisecond); {

@@ -36,7 +36,12 @@ func Memory(root fs.FS, pid uint64) (all []Group) {
 			inactive := Number(root, dir+"/memory.stat", statPrefix+"inactive_file")
 			active := Number(root, dir+"/memory.stat", statPrefix+"active_file")
 			used := Number(root, dir+usageFile, "")
-			all = append(all, Group{Dir: dir, Limit: uint64(limit), Used: uint64(used), Cache: uint64(inactive + active)})
+			all = append(all, Group{
+				Dir:   dir,
+				Limit: uint64(limit),
+				Used:  uint64(used),
+				Cache: uint64(inactive + active),
+			})
 		}
 	}
 	return all

@@ -99,7 +99,8 @@ func (s *Session) overloadWithBlocks(ctx context.Context) error {
 
 // measureOverload runs one measurement, and prints its row.
 func (s *Session) measureOverload(ctx context.Context, load string, request overloadRequest) error {
-	r, err := bench.Overload(ctx, bench.OverloadConfig{Request: request, Clients: s.Clients, Warmup: s.Warmup, Length: s.Length})
+	cfg := bench.OverloadConfig{Request: request, Clients: s.Clients, Warmup: s.Warmup, Length: s.Length}
+	r, err := bench.Overload(ctx, cfg)
 	if err != nil {
 		return fmt.Errorf("%s: %w", load, err)
 	}
