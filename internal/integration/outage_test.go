@@ -152,12 +152,15 @@ func TestEveryCommandReturnsWithoutAMajority(t *testing.T) {
 			var out shellBuffer
 			o := l.options()
 			o.Control, o.Commands, o.Timeout, o.Output = outageLauncher{l}, []string{strings.ReplaceAll(line, "@file", file)}, time.Second, "json"
+			c, err := repl.ParseCall(o.Commands[0])
+			if line == "commit" {
+				o.Commands = []string{"begin", "kv put t a 2", line}
+			}
 			o.In, o.Out, o.Err = strings.NewReader(""), &out, new(shellBuffer)
 			ctx, cancel := context.WithCancel(t.Context()) // not a deadline, which the command could see
 			defer time.AfterFunc(limit, cancel).Stop()
 			repl.Run(ctx, o)
 			said := out.take()
-			c, err := repl.ParseCall(o.Commands[0])
 			switch {
 			case ctx.Err() != nil && !waitsByDesign.MatchString(line):
 				t.Errorf("`%s` is still running after %v with a timeout of %v", line, limit, o.Timeout)
