@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"bytes"
+	"crypto/rand"
 	"fmt"
 	"strings"
 	"testing"
@@ -103,6 +104,41 @@ func TestLongestLogWinsAfterAFullStop(t *testing.T) {
 			c.expect("new")
 		})
 	}
+}
+
+// ROLLBACK6: node 0 is elected, but is cut off for a moment before the others have received what they lack.
+func TestRollCallOutlastsAShortLivedLeader(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newRolledBack(t, func(c *testcluster.Cluster) {
+			data := make([]byte, 8<<20)
+			rand.Read(data)
+			backlog := ok(c.Heap().Malloc(t.Context(), uint64(len(data))))(t)
+			ok(c.Heap().WriteAt(t.Context(), data, backlog.Address))(t)
+		})
+		c.stopAndRollBack()
+		throttle := func(bandwidth int) {
+			c.Host(1).Throttle(bandwidth)
+			c.Host(2).Throttle(bandwidth)
+		}
+		throttle(2 << 20)
+		c.startIntactNodeAfter(0)
+		follows := func(id message.NodeID) bool {
+			r := c.Replica(id, 1)
+			if r == nil {
+				return false
+			}
+			leader, _, known := r.Leader()
+			return known && leader == 0
+		}
+		c.Wait("node 0 to lead", func() bool { return follows(1) && follows(2) })
+
+		c.Isolate(0, true)
+		time.Sleep(rollback.Wait / 2)
+		throttle(0)
+		c.Isolate(0, false)
+		c.expectRunning()
+		c.expect("new")
+	})
 }
 
 // OWNER26: the copy is refused even after it has counted more starts than the original.

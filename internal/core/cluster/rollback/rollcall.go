@@ -36,17 +36,20 @@ type Answer struct {
 	Promise time.Duration `json:"promise,omitzero"` // for this long, it still withholds its vote to protect a leader's lease
 }
 
-// RollCall is the state of one replica from its restart until it learns of a leader. Replicas are identified by their Raft IDs,
-// and times are readings of one monotonic clock.
+// RollCall is the state of one replica from its restart until it has caught up with a leader. Replicas are identified by their
+// Raft IDs, and times are readings of one monotonic clock.
 type RollCall struct {
 	self     uint64
 	election time.Duration // the election timeout
 
 	voters  []uint64      // sorted; nil until the replica has loaded its membership
 	began   time.Duration // when it had
-	waited  time.Duration // the last Step at which a voter was missing
+	waited  time.Duration // the last Step at which a voter was missing, or the replica had a leader
 	answers map[uint64]heard
 	opening map[uint64]time.Duration // when a voter's node was last found to be opening its files
+
+	hasLeader  bool
+	leaderTerm uint64 // of the latest leader that the replica has known, or 0
 }
 
 // heard is the latest answer of a replica.
@@ -72,9 +75,23 @@ func (c *RollCall) Step(now time.Duration, voters []uint64) {
 		c.began = now
 	}
 	c.voters = slices.Sorted(slices.Values(voters))
-	if len(c.Missing(now)) > 0 {
+	if c.hasLeader || len(c.Missing(now)) > 0 {
 		c.waited = now
 	}
+}
+
+// LeaderChanged records whether the replica knows a leader in the given term.
+func (c *RollCall) LeaderChanged(term uint64, known bool) {
+	c.hasLeader = known
+	if known {
+		c.leaderTerm = term
+	}
+}
+
+// IsOver reports whether the replica has an entry of its leader's term, and therefore all that earlier terms have committed
+// (ROLLBACK6). If it has forgotten entries of that term itself, the leader's heartbeats reveal that.
+func (c *RollCall) IsOver() bool {
+	return c.leaderTerm != 0 && c.answers[c.self].Log.Term >= c.leaderTerm
 }
 
 // Answered records the answer of a replica, which may be this one.
@@ -82,6 +99,10 @@ func (c *RollCall) Answered(now time.Duration, replica uint64, a Answer) {
 	h, known := c.answers[replica]
 	if !known || a.Loading {
 		h.ready = now
+	}
+	// What a log has gained under the new leader cannot be what this replica has forgotten, and must not delay a failover.
+	if known && replica != c.self && c.leaderTerm != 0 && a.Log.Compare(h.Log) > 0 {
+		a.Log = h.Log
 	}
 	h.Answer = a
 	h.at = now
@@ -103,7 +124,7 @@ func (c *RollCall) fullStop() bool {
 			return false
 		}
 	}
-	return true
+	return c.leaderTerm == 0
 }
 
 // Missing returns the voters for whose answers the replica is waiting (ROLLBACK3).
@@ -159,7 +180,7 @@ func (c *RollCall) ahead(now time.Duration, log Position) (ahead []uint64) {
 
 // Awaited returns the replicas for whose sake an election is being delayed, although there is a majority for it.
 func (c *RollCall) Awaited(now time.Duration) []uint64 {
-	if !c.HasMajority(now) {
+	if c.hasLeader || !c.HasMajority(now) {
 		return nil
 	}
 	if missing := c.Missing(now); len(missing) > 0 {

@@ -89,6 +89,33 @@ func TestOnlyAFullStopIsWaitedOut(t *testing.T) {
 	}
 }
 
+// ROLLBACK6
+func TestRollCallLastsUntilTheReplicaHasCaughtUp(t *testing.T) {
+	const term, lost = 3, time.Minute
+	grown := Position{Term: term, Index: 50}
+	c := newCall()
+	c.Answered(0, 3, Answer{Log: long})
+	c.LeaderChanged(term, true)
+	c.Answered(lost, 3, Answer{Log: grown, Running: true})
+	answerAt(c, lost)
+	if c.IsOver() || c.Awaited(lost) != nil {
+		t.Errorf("while the replica catches up, the roll call is over: %v, and awaits %v", c.IsOver(), c.Awaited(lost))
+	}
+
+	c.LeaderChanged(term, false)
+	if c.Supports(lost, short) {
+		t.Error("after the loss of its leader, the replica supports a log that lacks what it may have forgotten")
+	}
+	if !c.Supports(lost, long) {
+		t.Error("the replica delays a failover for entries that were written after its start")
+	}
+
+	c.Answered(lost, 1, Answer{Log: Position{Term: term, Index: long.Index + 1}})
+	if !c.IsOver() {
+		t.Error("the roll call goes on, although the replica has an entry of the leader's term")
+	}
+}
+
 func TestNothingIsSupportedBeforeTheVotersAreKnown(t *testing.T) {
 	if NewRollCall(1, election).Supports(time.Hour, long) {
 		t.Error("the replica supports a candidate")

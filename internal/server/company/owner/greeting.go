@@ -18,7 +18,7 @@ import (
 //	OWNER26  Raft gets no message from a node whose files lack a start that this node has seen. That node is told so, and exits.
 //
 // A greeting in front of an empty batch answers another greeting, or carries a roll call (rollcall.go). Once the nodes have
-// accepted each other, and their companies have leaders, they send no more greetings.
+// accepted each other, and their replicas have caught up, they send no more greetings.
 //
 // On the wire, a greeting is an additional field of Dragonboat's batch. The previous release skips it, and so never answers.
 

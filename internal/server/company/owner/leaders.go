@@ -46,9 +46,7 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	delete(h.unresolvedLeaders, id) // this report replaces any earlier one
 	h.mu.Unlock()
 
-	if info.LeaderID != 0 {
-		h.rollCalls.noteLeader(replicaKey{info.ShardID, info.ReplicaID})
-	}
+	h.rollCalls.noteLeader(replicaKey{info.ShardID, info.ReplicaID}, info.Term, info.LeaderID != 0)
 	nodeUnknown := h.reportLeader(info)
 	if !nodeUnknown {
 		return

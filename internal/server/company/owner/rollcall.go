@@ -17,8 +17,8 @@ import (
 )
 
 // Raft lets any majority elect a leader, which is safe only if no owner has forgotten entries. An owner can forget them only while
-// its node is down. So each replica that has restarted holds a roll call until it learns of a leader: it asks the other voters
-// where their logs end. Package rollback has the rules, and greeting.go carries the questions and answers.
+// its node is down. So each replica that has restarted holds a roll call until it has caught up with a leader: it asks the
+// other voters where their logs end. Package rollback has the rules, and greeting.go carries the questions and answers.
 //
 //	OWNER27  A restarted replica neither sends nor receives a request for votes that its roll call does not support.
 //
@@ -69,12 +69,16 @@ func (c *rollCalls) begin(key replicaKey, electionTimeout time.Duration) {
 	c.open[key] = &rollCall{RollCall: rollback.NewRollCall(key.replica, electionTimeout)}
 }
 
-// noteLeader closes the roll call of a replica that has learned of a leader.
-func (c *rollCalls) noteLeader(key replicaKey) {
+// noteLeader records whether a replica knows a leader in the given term.
+func (c *rollCalls) noteLeader(key replicaKey, term uint64, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.open, key)
-	c.led[key] = true
+	if call := c.open[key]; call != nil {
+		call.LeaderChanged(term, known)
+	}
+	if known {
+		c.led[key] = true
+	}
 }
 
 func (c *rollCalls) hasKnownLeader(key replicaKey) bool {
@@ -106,7 +110,7 @@ func (c *rollCalls) keys() []replicaKey {
 	return slices.Collect(maps.Keys(c.open))
 }
 
-// record passes answers to the roll calls of their companies.
+// record passes answers to the roll calls of their companies, and closes those that are over.
 func (c *rollCalls) record(answers []replicaAnswer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,6 +120,9 @@ func (c *rollCalls) record(answers []replicaAnswer) {
 			if a.Shard == key.shard {
 				call.Answered(now, a.Replica, a.Answer)
 			}
+		}
+		if call.IsOver() {
+			delete(c.open, key)
 		}
 	}
 }
