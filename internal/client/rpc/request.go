@@ -242,7 +242,7 @@ func (r *request) backoff(ctx context.Context, round int) (_ *message.Message, o
 	if r.refreshesAfter(round) {
 		r.client.refreshBriefly(ctx)
 	}
-	delay := backoffDelay(round)
+	delay := r.backoffDelay(round)
 	if r.tooLateToRetry(ctx, delay) {
 		return nil, true
 	}

@@ -361,9 +361,18 @@ func (r *request) refreshesAfter(round int) bool {
 // roundBackoff is the wait after a failed round, before jitter is added.
 var roundBackoff = backoff.Exponential{First: 5 * time.Millisecond, Max: 50 * time.Millisecond}
 
+// refusedBytesPerSecond is the rate to which the copies of a request slow down while the leader refuses them as overloaded.
+const refusedBytesPerSecond = 1 << 20
+
 // backoffDelay returns how long to wait after a failed round: an exponential backoff with jitter, from 5-10 ms up to 50-100 ms.
-func backoffDelay(round int) time.Duration {
-	pause := roundBackoff.Delay(round)
+// An overloaded leader has to receive a request in order to refuse it, so a large one waits longer.
+func (r *request) backoffDelay(round int) time.Duration {
+	pauses := roundBackoff
+	if r.outcome.overloaded {
+		pauses.Max = max(pauses.Max, time.Duration(len(r.m.Data))*time.Second/refusedBytesPerSecond)
+		pauses.First = max(pauses.First, min(r.attempts.lastDuration, pauses.Max))
+	}
+	pause := pauses.Delay(round)
 	jitterMS := rand.IntN(int(pause.Milliseconds()))
 	return pause + time.Duration(jitterMS)*time.Millisecond
 }

@@ -171,3 +171,29 @@ func TestThrottleOpensWithoutReplies(t *testing.T) {
 		}
 	})
 }
+
+// Each of many clients has a throttle of its own, which always lets one request pass.
+func TestLargeRequestIsRefusedRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 20 * time.Second
+		var copies atomic.Int64
+		cl := rpctest.New(rpctest.Directory(), func(_ context.Context, _ message.NodeID, m *message.Message) (*message.Message, error) {
+			if m.Op != message.WRITE {
+				return m.Answer(message.Done, ""), nil
+			}
+			copies.Add(1)
+			time.Sleep(serviceTime)
+			return overloaded(m), nil
+		})
+
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		large := message.New(message.WRITE)
+		large.Data = make([]byte, 1<<20)
+		_, _ = cl.Ask(ctx, 1, large)
+		if n := copies.Load(); n < 10 || n > 25 {
+			t.Errorf("the leader has received %d copies of 1 MiB in %v, want about one per second", n, timeout)
+		}
+		time.Sleep(3 * time.Second) // the throttle opens
+	})
+}
