@@ -65,6 +65,11 @@ func (s *Session) malloc(ctx context.Context, size uint64, o MallocOptions) (mes
 	if err != nil {
 		return message.Allocation{}, err
 	}
+	if s.hasBlockIn(reserved.Address, reserved.Size) {
+		return message.Allocation{}, message.Errorf(message.Aborted,
+			"cannot allocate: the transaction's earlier reservations have lapsed, because their company was out of reach for %v; "+
+				"nothing was changed; abort the transaction, and start it again", message.ReservationTTL)
+	}
 	s.tx.take(reserved)
 
 	b := &newBlock{Allocation: reserved.Allocation, reservation: reserved.Txn, name: o.Name}
@@ -73,6 +78,14 @@ func (s *Session) malloc(ctx context.Context, size uint64, o MallocOptions) (mes
 		s.named[o.Name] = b
 	}
 	return b.Allocation, nil
+}
+
+// hasBlockIn reports whether one of the session's reserved blocks overlaps the size bytes at a.
+func (s *Session) hasBlockIn(a message.Addr, size uint64) bool {
+	return slices.ContainsFunc(s.tx.blocksNear(a, a+message.Addr(size)), func(i int) bool {
+		b := s.blocks[s.tx.items[i].at]
+		return b != nil && b.Address+message.Addr(b.Size) > a
+	})
 }
 
 // checkNameIsFree refuses a name immediately if the commit could not assign it.

@@ -91,6 +91,28 @@ func TestSessionCannotCommitALapsedReservation(t *testing.T) {
 	}
 }
 
+// The company may give the address of a lapsed reservation to the same transaction again.
+func TestSessionRefusesAnAddressThatItHasHad(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, 1)
+		s := ok(c.Dial(0).Begin(ctx))(t)
+		first := ok(s.Malloc(ctx, 5, client.MallocOptions{}))(t)
+		c.Clients.Stall(true)
+		time.Sleep(message.ReservationTTL)
+		wantExtents(c, "0")
+		c.Clients.Stall(false)
+
+		second, err := s.Malloc(ctx, 5, client.MallocOptions{Name: "second"})
+		if err == nil {
+			_, err = s.Commit(ctx)
+			t.Fatalf("the blocks are at %s and %s, and Commit returned %v", first.Address, second.Address, err)
+		}
+		expectRefusal(t, err, message.Aborted, "reservations have lapsed")
+		check(t, s.Abort(ctx))
+		wantExtents(c, "0")
+	})
+}
+
 func TestSessionFreesItsOwnBlocks(t *testing.T) {
 	for name, format := range map[string]int{"latest": message.LatestFormat, "previous": message.PreviousFormat} {
 		testcluster.Subtest(t, name, func(t *testing.T) {
