@@ -73,6 +73,11 @@ func TestSharedCgroupLimitsTheHeap(t *testing.T) {
 			t.Errorf("%d MiB were allocated, want a third of 60 MiB", len(blocks))
 		}
 
+		warnings := ok(h.Status(ctx))(t).Warnings
+		if !slices.ContainsFunc(warnings, func(w string) bool { return strings.HasSuffix(w, "or provide more memory") }) {
+			t.Errorf("status warns %q, want the advice to provide more memory", warnings)
+		}
+
 		// Every way to grow names the cause.
 		large := strings.Repeat("x", 900<<10)
 		growth := map[string]func() error{

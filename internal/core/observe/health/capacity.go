@@ -46,8 +46,12 @@ func (ev *evaluator) capacities() {
 		ev.full = fmt.Sprintf("%d companies are nearly full", len(full))
 		which = fmt.Sprintf("company %s has ", fullest.Company)
 	}
-	ev.warn("%s (%s%s left of %s), so writes to tables and documents may fail; run `companies` to see the usage, then remove keys, free allocations with `f`, or add nodes",
-		ev.full, which, message.RoughSize(fullest.Room), message.RoughSize(fullest.Capacity))
+	grow := "add nodes"
+	if _, short := ring.Limiter(ev.d, ev.d.Company(fullest.Company)); short != nil { // another node there would only shrink the heap
+		grow = "provide more memory"
+	}
+	ev.warn("%s (%s%s left of %s), so writes to tables and documents may fail; run `companies` to see the usage, then remove keys, free allocations with `f`, or %s",
+		ev.full, which, message.RoughSize(fullest.Room), message.RoughSize(fullest.Capacity), grow)
 }
 
 // newestReplica returns the status of the serving owner with the highest applied index, or the zero value if none serves.
