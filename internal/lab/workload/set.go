@@ -39,6 +39,8 @@ type Config struct {
 	DialRelayed func() *client.Heap
 	// AnnouncesOutages promises that the caller calls MayLoseLeader for every fault that may make a company unavailable.
 	AnnouncesOutages bool
+	// NarrowLinks says that some Go clients cannot send a megabyte within Timeout. The workloads then have no request of that size.
+	NarrowLinks bool
 
 	Prefix        string // of all names; "" means "w-". Remove removes every object with this prefix
 	FirstRegister uint64 // the workloads use at most 16 registers from this one on; 0 means 1

@@ -117,7 +117,7 @@ func writeAll(r *run, c *cell, rng *rand.Rand) *request {
 
 	// Occasionally make the transaction large in one company, beyond both MaxData bytes and MaxItems items. Removing a long key
 	// that does not exist, many times over, does that without any effect.
-	if rng.IntN(100) == 0 && c.kind == keyCell {
+	if rng.IntN(100) == 0 && c.kind == keyCell && !r.cfg.NarrowLinks {
 		longKey := fmt.Sprintf("%0*d", message.MaxData/message.MaxItems, v)
 		absent := client.TxChange{Kind: client.TxRemove, Table: r.object, Key: longKey}
 		changes = append(changes, slices.Repeat([]client.TxChange{absent}, message.MaxItems)...)
@@ -130,7 +130,7 @@ func writeAll(r *run, c *cell, rng *rand.Rand) *request {
 // writeOversized is writeAll with more than the guaranteed size in one company, which only a company with a weight accepts. It
 // is expensive, so it usually declines.
 func writeOversized(r *run, c *cell, rng *rand.Rand) *request {
-	if !r.weighted.Load() || rng.IntN(10) > 0 {
+	if !r.weighted.Load() || r.cfg.NarrowLinks || rng.IntN(10) > 0 {
 		return nil
 	}
 	cells := r.someCells(c, rng, func(*cell) bool { return true })

@@ -63,7 +63,7 @@ func makeFiles(ctx context.Context, r *run) error {
 	for i, c := range r.addCells(valueCell, "", 6) {
 		size := 500 + 1500*i
 		getsLargeFile := r.cfg.Seed%7 == 3 && r.settings.Thresholds.FileChunkBytes == 0 // 0: chunks have their default size
-		if i == 5 && getsLargeFile {
+		if i == 5 && getsLargeFile && !r.cfg.NarrowLinks {
 			size += message.MaxValue
 		}
 		c.file = letters(uint64(i), size)

@@ -38,7 +38,7 @@ func overload(r *run) {
 		return err
 	})
 
-	link := drawLink(r.dice)
+	link := drawLink(r.dice, allLinks)
 	conn, _ := r.dialBehind(link)
 	defer conn.Close()
 

@@ -244,6 +244,7 @@ func (r *run) startLoad(cluster func() *testcluster.Cluster, urls func() []strin
 		Only:             r.world.workloads,
 		Seed:             r.cfg.Seed,
 		AnnouncesOutages: true,
+		NarrowLinks:      r.world.hasNarrowLinks(),
 		Rate:             r.world.rate,
 		Timeout:          2 * time.Second,
 		Later:            5 * time.Minute,

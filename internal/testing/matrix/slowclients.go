@@ -14,11 +14,20 @@ import (
 	"dmalloc/message"
 )
 
-// drawLink chooses a slow link for a client.
-func drawLink(dice *rand.Rand) memnet.Link {
+// The speeds of slow links, in Mbit/s. A broad one carries a megabyte within the timeout of the workloads.
+var (
+	allLinks   = []int{1, 8, 20, 50}
+	broadLinks = allLinks[1:]
+)
+
+// hasNarrowLinks reports whether some of the workloads' clients may be behind a link that is not broad.
+func (w world) hasNarrowLinks() bool { return len(w.clientLinks) > len(broadLinks) }
+
+// drawLink chooses a slow link for a client, with one of the given speeds.
+func drawLink(dice *rand.Rand, megabits []int) memnet.Link {
 	const megabit = 125_000 // bytes a second
 	return memnet.Link{
-		Bandwidth: oneOf(dice, 1, 8, 20, 50) * megabit,
+		Bandwidth: oneOf(dice, megabits...) * megabit,
 		Burst:     oneOf(dice, 1500, 16<<10, 32<<10), // a packet, a TLS record, the buffer of a port forward
 		Delay:     oneOf[time.Duration](dice, 0, 2, 10) * time.Millisecond,
 	}
@@ -28,8 +37,8 @@ func drawLink(dice *rand.Rand) memnet.Link {
 // link of its own.
 func (w world) clientOptions(c *testcluster.Cluster, dice *rand.Rand) client.Options {
 	o := c.Options()
-	if w.slowClients && dice.IntN(2) == 0 {
-		o.Dial = c.Network.NewHostBehind(drawLink(dice)).Dial
+	if len(w.clientLinks) > 0 && dice.IntN(2) == 0 {
+		o.Dial = c.Network.NewHostBehind(drawLink(dice, w.clientLinks)).Dial
 	}
 	return o
 }
@@ -48,7 +57,7 @@ func (r *run) dialBehind(link memnet.Link) (conn *client.Conn, host *memnet.Host
 
 // slowClient has a client behind a slow link write a few seconds' worth of data, and read it back. It must not flood the link.
 func slowClient(r *run) {
-	link := drawLink(r.dice)
+	link := drawLink(r.dice, allLinks)
 	r.fault("a client is behind the link %+v", link)
 	r.calm() // ends the background faults, because a lost reply justifies a copy
 

@@ -37,7 +37,8 @@ type world struct {
 	jitter    time.Duration   // the longest random delay of an occasional write
 	syncTime  time.Duration   // the longest that the sync of a Raft log takes
 
-	slowClients bool // some of the workloads' Go clients are behind slow links
+	// clientLinks has the speeds, in Mbit/s, of the slow links behind which some of the workloads' Go clients are. It may be empty.
+	clientLinks []int
 
 	stalledDisks *sync.Map // by node, a channel that is closed when its disk works again
 	slowDisks    *sync.Map // by node, the time.Duration that its syncs may take in addition
@@ -51,9 +52,9 @@ type world struct {
 
 func (w world) String() string {
 	return fmt.Sprintf(
-		"sites %+v, spill %t, supports %d, bandwidth %d, distances %v, jitter %v, slow clients %t, sync time %v, "+
+		"sites %+v, spill %t, supports %d, bandwidth %d, distances %v, jitter %v, client links %v, sync time %v, "+
 			"archive of %d bytes, fill %d%%, rate %d, workloads %q",
-		w.sites, w.spill, w.supports, w.bandwidth, w.distances, w.jitter, w.slowClients, w.syncTime,
+		w.sites, w.spill, w.supports, w.bandwidth, w.distances, w.jitter, w.clientLinks, w.syncTime,
 		w.archive, w.fill, w.rate, w.workloads)
 }
 
@@ -123,7 +124,7 @@ func drawWorld(dice *rand.Rand) world {
 	w.zones = oneOf(dice, 0, 0, 2, 3, 3)
 	w.together = oneOf(dice, 1, 1, 2)
 	w.fill = oneOf[uint64](dice, 0, 40, 55, 65, 75, 85, 95)
-	w.slowClients = dice.IntN(3) == 0
+	w.clientLinks = oneOf(dice, allLinks, broadLinks, nil, nil, nil, nil)
 	return w
 }
 
