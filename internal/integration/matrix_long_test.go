@@ -87,9 +87,9 @@ func (all *matrixTotals) log(t *testing.T) {
 	t.Logf("%d runs, %d cells, %d administrative operations, %d faults; requests: %+v", all.runs, all.cells, all.operations, all.faults, all.requests)
 }
 
-// sequenceSeeds lists the seeds of the sequences that CI runs. Seed 10 upgrades a cluster, and seed 59 sends a large file over
-// slow links.
-func sequenceSeeds() []uint64 { return []uint64{1, 2, 3, 4, 5, 6, 7, 8, 10, 59} }
+// sequenceSeeds lists the seeds of the sequences that CI runs. Seed 5 upgrades a cluster, seed 8 has links of 1 Mbit/s, and
+// seed 59 sends a large file over slow links.
+func sequenceSeeds() []uint64 { return []uint64{1, 2, 3, 4, 5, 6, 7, 8, 59} }
 
 // TestMatrixSequences runs sequences of operations in the worlds that a few fixed seeds choose.
 func TestMatrixSequences(t *testing.T) {

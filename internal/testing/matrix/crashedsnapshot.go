@@ -59,7 +59,8 @@ func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool
 		_, err := c.Snap(ctx, note)
 		return err
 	}
-	crashed = r.crashClient(r.ctx, snap, writes) != nil
+	_, err := r.crashClient(r.ctx, snap, writes)
+	crashed = err != nil
 
 	var retry string // the ID of the second snapshot
 	r.await("take the snapshot again", func(ctx context.Context) error {

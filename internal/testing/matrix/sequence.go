@@ -93,14 +93,20 @@ func (r *run) command(what string, do step) {
 }
 
 // sweep runs a step of a few messages until it succeeds. It crashes the step's client in each attempt, each time after more
-// writes to the network, until the client gets through.
+// writes to the network, until the client gets through. The crashes do not use up the patience, because their number grows
+// with the step's length.
 func (r *run) sweep(what string, do step) {
 	r.note("%s", what)
 	writes := int64(0)
-	r.await(what, func(ctx context.Context) error {
-		writes += 1 + r.dice.Int64N(2+writes/2) // the steps grow, so that a long command also gets through
-		return r.crashClient(ctx, do, writes)
-	})
+	for crashed := true; crashed; time.Sleep(100 * time.Millisecond) {
+		r.await(what, func(ctx context.Context) (err error) {
+			writes += 1 + r.dice.Int64N(2+writes/2) // the steps grow, so that a long command also gets through
+			if crashed, err = r.crashClient(ctx, do, writes); crashed {
+				return nil
+			}
+			return err
+		})
+	}
 }
 
 // try attempts a step once. In a sequence, another operation may overlap it, or its client may be delayed or crash.
@@ -124,7 +130,7 @@ func (r *run) try(what string, do step) (err error) {
 		err = r.delayClient(ctx, do)
 	default:
 		writes := 1 + r.dice.Int64N(8<<r.dice.IntN(6))
-		err = r.crashClient(ctx, do, writes)
+		_, err = r.crashClient(ctx, do, writes)
 		if err != nil && r.dice.IntN(2) == 0 {
 			r.pass(r.lasts()) // nobody repeats it for now, so the nodes must clean up
 		}
@@ -172,20 +178,21 @@ func (r *run) meanwhile(delay time.Duration) {
 }
 
 // crashClient runs a step, and kills the host of its client after a number of writes to the network.
-func (r *run) crashClient(ctx context.Context, do step, writes int64) error {
+func (r *run) crashClient(ctx context.Context, do step, writes int64) (crashed bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	host := r.Network.NewHost()
-	err := r.runOn(ctx, host, do, func(n int64) {
+	err = r.runOn(ctx, host, do, func(n int64) {
 		if n == writes {
 			host.Kill()
 			cancel()
 		}
 	})
-	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+	crashed = err != nil && errors.Is(ctx.Err(), context.Canceled)
+	if crashed {
 		r.fault("its client has crashed after %d writes", writes)
 	}
-	return err
+	return crashed, err
 }
 
 // delayClient runs a step, and holds up two of its client's messages for longer than the nodes wait.
