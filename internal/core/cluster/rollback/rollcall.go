@@ -178,7 +178,8 @@ func (c *RollCall) ahead(now time.Duration, log Position) (ahead []uint64) {
 	return ahead
 }
 
-// Awaited returns the replicas for whose sake an election is being delayed, although there is a majority for it.
+// Awaited returns the replicas for whose sake an election is being delayed, although there is a majority for it. One that is
+// running needs no time to get ready. It may well have a leader, which this replica cannot hear.
 func (c *RollCall) Awaited(now time.Duration) []uint64 {
 	if c.hasLeader || !c.HasMajority(now) {
 		return nil
@@ -186,7 +187,8 @@ func (c *RollCall) Awaited(now time.Duration) []uint64 {
 	if missing := c.Missing(now); len(missing) > 0 {
 		return missing
 	}
-	return c.ahead(now, c.answers[c.self].Log)
+	isRunning := func(replica uint64) bool { return c.answers[replica].Running }
+	return slices.DeleteFunc(c.ahead(now, c.answers[c.self].Log), isRunning)
 }
 
 // ShouldCampaign reports whether the replica should start an election without waiting for its timer, which makes up for the time
