@@ -16,7 +16,7 @@
 //	ROLLBACK3  After a full stop, a replica takes part in no election until all voters have answered, or the wait has ended.
 //	ROLLBACK4  It supports no candidate whose log is behind that of a voter that answers.
 //	ROLLBACK5  Both delays are bounded, unless the voter with the best log keeps making progress in loading its data.
-//	ROLLBACK6  ROLLBACK4 holds until the replica has caught up with a leader, which may lose its office before that.
+//	ROLLBACK6  ROLLBACK4 holds until the replica has caught up with a leader, which may stop leading before that.
 //
 // The package only withholds messages, which Raft tolerates, so it cannot make a correct cluster unsafe.
 //
