@@ -89,6 +89,15 @@ func TestOnlyAFullStopIsWaitedOut(t *testing.T) {
 	}
 }
 
+// The replica's own answer says that it is running only after the next step.
+func TestNobodyIsMissingOnceThereWasALeader(t *testing.T) {
+	c := newCall()
+	c.LeaderChanged(3, true)
+	if got := c.Missing(0); got != nil {
+		t.Errorf("the roll call still waits for %v", got)
+	}
+}
+
 // ROLLBACK6
 func TestRollCallLastsUntilTheReplicaHasCaughtUp(t *testing.T) {
 	const term, lost = 3, time.Minute
