@@ -177,11 +177,14 @@ func TestLargeRequestIsRefusedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const timeout = 20 * time.Second
 		var copies atomic.Int64
+		begin := time.Now()
 		cl := rpctest.New(rpctest.Directory(), func(_ context.Context, _ message.NodeID, m *message.Message) (*message.Message, error) {
 			if m.Op != message.WRITE {
 				return m.Answer(message.Done, ""), nil
 			}
-			copies.Add(1)
+			if copies.Add(1) == 2 && time.Since(begin) < 2*serviceTime {
+				t.Errorf("the second copy came after %v, want a pause as long as the refusal took", time.Since(begin))
+			}
 			time.Sleep(serviceTime)
 			return overloaded(m), nil
 		})
