@@ -5,6 +5,7 @@ import (
 	"context"
 	cryptorand "crypto/rand"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"dmalloc/client"
@@ -21,7 +22,7 @@ var (
 )
 
 // hasNarrowLinks reports whether some of the workloads' clients may be behind a link that is not broad.
-func (w world) hasNarrowLinks() bool { return len(w.clientLinks) > len(broadLinks) }
+func (w world) hasNarrowLinks() bool { return slices.Equal(w.clientLinks, allLinks) }
 
 // drawLink chooses a slow link for a client, with one of the given speeds.
 func drawLink(dice *rand.Rand, megabits []int) memnet.Link {
